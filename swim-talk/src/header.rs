@@ -216,7 +216,7 @@ impl Origin {
 /// Sequence number of a message in its series: the messages of one sender on one topic, to all subscribers or to one member.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct SeqNo {
-    /// Lower bits of the sender's epoch. Each epoch counts from 1.
+    /// Lower bits of the sender's epoch, which identify it but do not order it. Each epoch counts from 1.
     pub(crate) epoch: u32,
     /// 0 for a message that is not counted.
     pub(crate) count: u64,
@@ -226,14 +226,6 @@ impl SeqNo {
     pub(crate) fn new(epoch: Epoch, count: u64) -> Self {
         let [_, _, _, _, a, b, c, d] = epoch.get().to_be_bytes();
         Self { epoch: u32::from_be_bytes([a, b, c, d]), count }
-    }
-
-    /// Returns whether this message was sent after the other one. Epochs are compared as serial numbers (RFC 1982).
-    pub(crate) fn follows(self, other: Self) -> bool {
-        match self.epoch.wrapping_sub(other.epoch) {
-            0 => self.count > other.count,
-            difference => difference < 1 << 31,
-        }
     }
 }
 
@@ -486,6 +478,7 @@ impl Payload {
             peer: local,
             link: LinkId::default(),
             from: local,
+            epoch: None,
             is_proven: true,
             header,
             ids,
@@ -602,6 +595,8 @@ pub(crate) struct Received {
     pub(crate) link: LinkId,
     /// Author of the message: the peer, unless it was forwarded.
     pub(crate) from: MemberId,
+    /// Epoch of `from` in the handshake of the link; `None` unless it came on a link of its author.
+    pub(crate) epoch: Option<Epoch>,
     /// Whether only `from` can have written the message; see [`Message::is_proven`](crate::Message::is_proven).
     pub(crate) is_proven: bool,
     pub(crate) header: Header,
@@ -635,6 +630,7 @@ impl Received {
             peer,
             link: LinkId::default(),
             from: peer,
+            epoch: None,
             is_proven: false,
             header,
             ids: if body == ids { Bytes::new() } else { slice(ids, body) },

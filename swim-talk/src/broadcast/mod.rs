@@ -26,8 +26,8 @@ use self::sync::SyncState;
 use crate::context::Context;
 use crate::dest::SendError;
 use crate::earlier::names;
-use crate::header::{BroadcastHeader, Intent, Origin, Payload, Received, SeqNo, encode_topics};
-use crate::inbox::{Audience, Incoming, Series};
+use crate::header::{BroadcastHeader, Intent, Origin, Payload, Received, encode_topics};
+use crate::inbox::{Audience, Incoming, Position, Process, Source};
 use crate::message::{Run, Stamp};
 use crate::schema::SenderSchema;
 use crate::topic::TopicId;
@@ -175,7 +175,7 @@ impl Broadcasts {
         }
         let incoming = incoming(stored);
         if lost > 0 {
-            cx.inboxes.start_after_loss(&inboxes, &incoming, lost);
+            cx.inboxes.start_after_loss(cx.now, &inboxes, &incoming, lost);
         }
         cx.deliver(&inboxes, incoming);
     }
@@ -230,8 +230,8 @@ fn send_to_all(cx: &mut Context, payload: &Payload) {
 fn incoming(stored: &Stored) -> Incoming {
     let BroadcastHeader { origin, stamp, topic, count, .. } = stored.header;
     Incoming {
-        series: Series { from: origin.member(), topic, to: Audience::All(origin.epoch) },
-        number: SeqNo { epoch: 0, count },
+        source: Source { from: origin.member(), topic, to: Audience::All(origin.epoch) },
+        position: Position { process: Process::Stated(origin.epoch), number: count },
         intent: Intent::Publish,
         // Any member may have forwarded, and changed, it.
         is_proven: false,

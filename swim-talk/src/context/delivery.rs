@@ -9,7 +9,7 @@ use swim_core::{Instant, MemberId, RegisterError};
 
 use crate::context::{Context, Discard, Ready};
 use crate::header::{Header, Payload, Received, STORE_TOPIC, SeqNo};
-use crate::inbox::{Audience, Incoming, Series, SubscribeOptions};
+use crate::inbox::{Audience, Incoming, Position, Process, Source, SubscribeOptions};
 use crate::links::Lane;
 use crate::stats::count;
 use crate::subscriptions::Usage;
@@ -64,83 +64,95 @@ impl Context {
         if usage.backpressure {
             self.late_reads.closing_until = self.now + CLOSING_TIME;
         }
-        for (from, topic, number) in unread {
-            self.send_read(from, topic, self.inboxes.read_up_to(from, topic).unwrap_or(number));
+        for (from, topic, last) in unread {
+            self.send_read(from, topic, self.inboxes.read_up_to(from, topic).unwrap_or(last));
         }
         (topics, usage)
     }
 
+    /// Returns the process and the number of a received message, or of a sequence number in it.
+    #[inline]
+    pub(crate) fn position_of(&self, received: &Received, SeqNo { epoch, count }: SeqNo) -> Position {
+        let today = || {
+            let (epoch, at) = self.started;
+            epoch.get().saturating_add(u64::try_from(self.now.since(at).as_millis()).unwrap_or(u64::MAX))
+        };
+        let process = Process::identify(epoch, received.epoch, self.epoch_of(received.from), today);
+        Position { process, number: count }
+    }
+
     pub(crate) fn on_tell(&mut self, received: Received) {
-        let Some((series, number)) = Series::of(&received) else { return violated!("it is a `Tell`") };
-        let topic = series.topic;
+        let Some((source, number)) = Source::of(&received) else { return violated!("it is a `Tell`") };
+        let topic = source.topic;
         let inboxes = self.inboxes.receiving(core::iter::once(topic).chain(received.parents()));
         if inboxes.is_empty() {
             for _ in 0..=received.run.len() {
                 count(&mut self.stats.topics_unknown);
             }
             // A publisher may not know yet that a subscription has ended, which is no fault.
-            if series.to == Audience::One && topic != STORE_TOPIC.raw() {
+            if source.to == Audience::One && topic != STORE_TOPIC.raw() {
                 let cause = "this member neither serves it nor subscribes to it; compare its name and format";
-                self.discard(Discard::Unwanted(topic), series.from, 1 + received.run.len() as u64, &cause);
+                self.discard(Discard::Unwanted(topic), source.from, 1 + received.run.len() as u64, &cause);
             }
         }
+        let position = self.position_of(&received, number);
         if let Some(earlier) = received.earlier(topic, self.node.local().epoch()) {
-            let first = SeqNo { count: number.count.saturating_sub(earlier), ..number };
-            self.inboxes.start_series(&inboxes, series, &received.ids, first);
+            self.inboxes.start_series(self.now, &inboxes, source, &received.ids, position.back(earlier));
         }
         if let Some(base) = received.base(topic, number) {
-            self.inboxes.skip_to(&inboxes, series, base);
+            self.inboxes.skip_to(&inboxes, source, Position { number: base.count, ..position });
         }
-        let last = number.count + received.run.len() as u64;
+        let last = Position { number: number.count + received.run.len() as u64, ..position };
         let schema = received.schema(topic);
         let intent = received.intent();
         let Received { is_proven, ids, body, run, .. } = received;
         let message =
-            Incoming { series, number, intent, is_proven, parents: ids, schema, stamp: None, body, run };
+            Incoming { source, position, intent, is_proven, parents: ids, schema, stamp: None, body, run };
         self.deliver(&inboxes, message);
         self.inboxes.recycle(inboxes);
         // The sender may not know yet that its reader has unsubscribed.
         if self.now < self.late_reads.closing_until
-            && series.to == Audience::Subscribers
-            && self.inboxes.read_up_to(series.from, topic).is_none()
+            && source.to == Audience::Subscribers
+            && self.inboxes.read_up_to(source.from, topic).is_none()
         {
-            self.send_read(series.from, topic, last);
+            self.send_read(source.from, topic, last);
         }
     }
 
     /// Counts a series from the first message for this member.
-    pub(crate) fn on_first_seq_no(&mut self, received: &Received, series: Series, first: SeqNo) {
-        let inboxes = self.inboxes.receiving(core::iter::once(series.topic).chain(received.parents()));
-        self.inboxes.start_series(&inboxes, series, &received.ids, first);
-        if let Some(base) = received.base(series.topic, first) {
-            self.inboxes.skip_to(&inboxes, series, base);
+    pub(crate) fn on_first_seq_no(&mut self, received: &Received, source: Source, first: SeqNo) {
+        let inboxes = self.inboxes.receiving(core::iter::once(source.topic).chain(received.parents()));
+        let position = self.position_of(received, first);
+        self.inboxes.start_series(self.now, &inboxes, source, &received.ids, position);
+        if let Some(base) = received.base(source.topic, first) {
+            self.inboxes.skip_to(&inboxes, source, Position { number: base.count, ..position });
         }
         self.inboxes.recycle(inboxes);
     }
 
     /// Compares a series with the last number that its sender has used, to detect lost messages.
-    pub(crate) fn on_last_seq_no(&mut self, series: Series, last: SeqNo) {
+    pub(crate) fn on_last_seq_no(&mut self, source: Source, last: Position) {
         // All inboxes, because the parent topics by which some have received the series are not known here.
         for id in self.inboxes.ids() {
             if let Some(inbox) = self.inboxes.get_mut(id)
-                && inbox.on_last_seq_no(series, last)
+                && inbox.on_last_seq_no(self.now, source, last)
             {
                 self.ready.push(Ready::Inbox(id));
             }
         }
         // If the whole series was lost, there is nothing to read, and the sender must not wait for that.
-        let Series { from, topic, to } = series;
+        let Source { from, topic, to } = source;
         if to == Audience::Subscribers
             && self.inboxes.with_backpressure().next().is_some()
             && self.inboxes.read_up_to(from, topic).is_none()
         {
-            self.send_read(from, topic, last.count);
+            self.send_read(from, topic, last);
         }
     }
 
     pub(crate) fn deliver(&mut self, inboxes: &[u64], message: Incoming) {
         let Some((&last, others)) = inboxes.split_last() else { return };
-        self.request_schema(message.series.from, message.schema.as_ref());
+        self.request_schema(message.source.from, message.schema.as_ref());
         for &inbox in others {
             self.push_message(inbox, message.clone());
         }
@@ -149,7 +161,7 @@ impl Context {
 
     fn push_message(&mut self, id: u64, message: Incoming) {
         if let Some(inbox) = self.inboxes.get_mut(id)
-            && inbox.push_message(message, &mut self.stats)
+            && inbox.push_message(self.now, message, &mut self.stats)
         {
             self.ready.push(Ready::Inbox(id));
         }
@@ -167,7 +179,7 @@ pub(super) struct LateReads {
 
 #[derive(Clone, Copy)]
 struct LateRead {
-    number: u64,
+    read: Position,
     due: Instant,
     retries: u32,
 }
@@ -176,22 +188,27 @@ impl Context {
     /// Sends the `Read` messages that are due after an inbox was read.
     pub(crate) fn report_due_reads(&mut self, inbox: u64) {
         if self.inboxes.get_mut(inbox).is_some_and(|inbox| inbox.has_due_reads(self.now)) {
-            for (from, topic, number) in self.inboxes.take_due_reads(inbox, self.now) {
-                self.send_read(from, topic, self.inboxes.read_up_to(from, topic).unwrap_or(number));
+            let due = self.inboxes.take_due_reads(inbox);
+            for (from, topic) in due.into_iter().chain(self.inboxes.take_periodic_reads(inbox, self.now)) {
+                self.report_read(from, topic);
             }
         }
     }
 
     /// Reports to a sender how far its messages on a topic were read.
     pub(crate) fn report_read(&mut self, to: MemberId, topic: TopicKey) {
-        if let Some(number) = self.inboxes.read_up_to(to, topic) {
-            self.send_read(to, topic, number);
+        if let Some(read) = self.inboxes.read_up_to(to, topic) {
+            self.send_read(to, topic, read);
         }
     }
 
-    fn send_read(&mut self, to: MemberId, topic: TopicKey, number: u64) {
-        let read = Payload::new(Header::Read { topic, number }, Bytes::new());
-        let sent = self.send(to, Lane::Quick, read);
+    fn send_read(&mut self, to: MemberId, topic: TopicKey, read: Position) {
+        // Rule "reads stay with their process" of a series, before the new process has sent anything on this topic.
+        if self.epoch_of(to).is_some_and(|listed| read.process.is_before(Process::Listed(listed.get()))) {
+            return;
+        }
+        let payload = Payload::new(Header::Read { topic, number: read.number }, Bytes::new());
+        let sent = self.send(to, Lane::Quick, payload);
         // Without a link, the dial may fail, and a relay may not know the sender.
         let is_certain = sent.is_ok() && (to == self.id || self.links.has_link(to, Lane::Quick));
         let LateReads { all, next, .. } = &mut self.late_reads;
@@ -202,8 +219,10 @@ impl Context {
             }
         } else if all.len() < LATE_MAX {
             let due = self.now + RETRY;
-            let late = all.entry((to, topic)).or_insert(LateRead { number, due, retries: 0 });
-            late.number = late.number.max(number);
+            let late = all.entry((to, topic)).or_insert(LateRead { read, due, retries: 0 });
+            if read.follows(late.read) {
+                late.read = read;
+            }
             *next = Some(next.map_or(late.due, |next| next.min(late.due)));
         }
     }
@@ -224,11 +243,11 @@ impl Context {
             if late.due <= now {
                 late.retries += 1;
                 late.due = now + RETRY * 2_u32.pow(late.retries);
-                due.push((to, topic, late.number));
+                due.push((to, topic, late.read));
             }
         }
-        for (to, topic, number) in due {
-            self.send_read(to, topic, number);
+        for (to, topic, read) in due {
+            self.send_read(to, topic, read);
         }
         self.late_reads.next = self.late_reads.all.values().map(|late| late.due).min();
     }

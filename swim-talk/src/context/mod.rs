@@ -48,6 +48,8 @@ pub(crate) struct Context {
     pub(crate) stats: TalkStats,
     pub(crate) discards: Discards,
     pub(crate) now: Instant,
+    /// Epoch and time at which this member has started.
+    started: (Epoch, Instant),
     pub(crate) join: JoinStatus,
     pub(crate) lifecycle: Lifecycle,
     /// The inbox of the key-values, whose requests are accepted until this member has left.
@@ -90,6 +92,7 @@ impl Context {
         Self {
             id: node.local().name().id(),
             now: node.now(),
+            started: (node.local().epoch(), node.now()),
             join: node.join_status(),
             node,
             config,

@@ -1,32 +1,39 @@
-//! Inboxes: their options, and the delivery of messages to those of a topic.
+//! Inboxes, and the delivery of messages to those of a topic. Begin with [`series`], which has the rules.
 
-use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
 use swim_core::{Instant, MemberId};
 
-use crate::config::WINDOW;
 use crate::groups::Groups;
 use crate::header::{Header, Intent, Received, SeqNo};
-use crate::inbox::queue::Read;
 use crate::message::{Run, Stamp};
 use crate::schema::{Schema, SenderSchema};
 use crate::subscriptions::Usage;
 use crate::topic::{TopicId, TopicKey};
 
+mod ledger;
+mod losses;
+mod messages;
 mod options;
-mod progress;
+mod process;
 mod queue;
+mod reads;
+mod series;
 
 pub use self::options::{SubscribeOptions, WhenFull};
-pub(crate) use self::queue::{InboxQueue, READ_INTERVAL};
+pub(crate) use self::process::{Position, Process};
+pub(crate) use self::queue::InboxQueue;
+pub(crate) use self::reads::READ_INTERVAL;
+use self::reads::Unreported;
 
-/// Number of senders with unreported reads at which all are reported, so that departed ones are forgotten.
-const UNREPORTED_MAX: usize = 4_096;
+/// Number of bytes that a message or request counts besides its body.
+const ITEM_OVERHEAD: usize = 64;
 
 /// All inboxes of this member.
 #[derive(Default)]
+#[cfg_attr(test, derive(Clone))]
 pub(crate) struct Inboxes {
     all: BTreeMap<u64, InboxQueue>,
     by_topic: BTreeMap<TopicKey, Vec<u64>>,
@@ -38,24 +45,16 @@ pub(crate) struct Inboxes {
     encoded_groups: Option<Bytes>,
 }
 
-/// Messages that were read since the last `Read` messages to their sender.
-#[derive(Default)]
-struct Unreported {
-    bytes: u64,
-    /// Number of the last one on each topic.
-    topics: BTreeMap<TopicKey, u64>,
-}
-
-/// The messages of one sender on one topic to the same receivers. They are numbered, so that gaps show.
+/// The messages of one sender's name on one topic to the same receivers. Each of its processes numbers them in a [`series`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Series {
+pub(crate) struct Source {
     pub(crate) from: MemberId,
     pub(crate) topic: TopicKey,
     pub(crate) to: Audience,
 }
 
-impl Series {
-    /// Returns the series and the number of a message without a response.
+impl Source {
+    /// Returns the source and the number of a message without a response.
     pub(crate) fn of(received: &Received) -> Option<(Self, SeqNo)> {
         let Header::Tell { topic, number, .. } = received.header else { return None };
         let (to, number) = match received.unicast_seq_no() {
@@ -66,7 +65,7 @@ impl Series {
     }
 }
 
-/// The receivers of a [`Series`].
+/// The receivers of a [`Source`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Audience {
     Subscribers,
@@ -79,9 +78,9 @@ pub(crate) enum Audience {
 /// A received message, for any number of inboxes.
 #[derive(Clone, Debug)]
 pub(crate) struct Incoming {
-    pub(crate) series: Series,
-    /// With a count of 0 if the message is not numbered.
-    pub(crate) number: SeqNo,
+    pub(crate) source: Source,
+    /// With the number 0 if the message is not numbered.
+    pub(crate) position: Position,
     pub(crate) intent: Intent,
     pub(crate) is_proven: bool,
     /// Encoded parent topics.
@@ -94,6 +93,20 @@ pub(crate) struct Incoming {
 }
 
 impl Incoming {
+    fn is_numbered(&self) -> bool {
+        self.position.number > 0
+    }
+
+    /// Returns the number of messages, with those of the run.
+    fn count(&self) -> u64 {
+        1 + self.run.len() as u64
+    }
+
+    /// Returns the number of bytes that the message and its run count.
+    fn size(&self) -> usize {
+        (1 + self.run.len()) * ITEM_OVERHEAD + self.body.len() + self.run.total_len()
+    }
+
     /// Removes and returns the first message, unless it is the only one.
     fn split_first(&mut self) -> Option<Self> {
         let body = core::mem::replace(&mut self.body, self.run.pop_front()?);
@@ -104,7 +117,7 @@ impl Incoming {
             run: Run::default(),
             ..*self
         };
-        self.number.count += 1;
+        self.position.number += 1;
         Some(first)
     }
 }
@@ -207,103 +220,51 @@ impl Inboxes {
         self.buffer = inboxes;
     }
 
-    /// Starts a series at the first message that was sent to this member. An inbox without the series starts at the
+    /// Opens a series at the first message that was sent to this member. An inbox without the series starts at the
     /// position of the others.
-    pub(crate) fn start_series(&mut self, inboxes: &[u64], series: Series, parents: &[u8], first: SeqNo) {
-        let progress = inboxes.iter().filter_map(|inbox| self.all.get(inbox)?.progress.get(&series));
-        let received =
-            progress.map(|progress| progress.received).filter(|received| received.epoch == first.epoch);
-        let received = received.map(|received| received.count).max().unwrap_or(0);
-        let start = SeqNo { count: received.max(first.count.saturating_sub(1)), ..first };
+    pub(crate) fn start_series(
+        &mut self,
+        now: Instant,
+        inboxes: &[u64],
+        source: Source,
+        parents: &[u8],
+        first: Position,
+    ) {
+        let mut start = first.back(1);
+        for inbox in inboxes.iter().filter_map(|inbox| self.all.get(inbox)) {
+            if let Some(series) = inbox.messages.ledger.series(source).and_then(|all| all.of(first.process)) {
+                start.number = start.number.max(series.received().number);
+            }
+        }
         for inbox in inboxes {
-            if let Some(progress) =
-                self.all.get_mut(inbox).map(|inbox| inbox.progress_of(series, parents, start))
-                && progress.received.epoch != start.epoch
-                && start.follows(progress.received)
-            {
-                progress.start = start;
+            if let Some(inbox) = self.all.get_mut(inbox) {
+                inbox.messages.ledger.open(now, source, parents, start);
             }
         }
     }
 
     /// Records that a sender has not used the numbers of a series between the last one that was received and `base`.
-    pub(crate) fn skip_to(&mut self, inboxes: &[u64], series: Series, base: SeqNo) {
+    pub(crate) fn skip_to(&mut self, inboxes: &[u64], source: Source, base: Position) {
         for inbox in inboxes {
-            if let Some(progress) = self.all.get_mut(inbox).and_then(|inbox| inbox.progress.get_mut(&series))
-            {
-                progress.skip_to(base);
+            if let Some(inbox) = self.all.get_mut(inbox) {
+                inbox.messages.ledger.skip_to(source, base);
             }
         }
     }
 
-    /// Returns whether an inbox that counts a series has not received the message with this number.
-    pub(crate) fn lacks(&self, series: Series, number: SeqNo) -> bool {
-        let mut progress = self.all.values().filter_map(|inbox| inbox.progress.get(&series));
-        progress.any(|progress| number.follows(progress.received))
+    /// Returns whether an inbox that counts a source would still deliver the message at this position.
+    pub(crate) fn lacks(&self, source: Source, position: Position) -> bool {
+        let mut all = self.all.values().filter_map(|inbox| inbox.messages.ledger.series(source));
+        all.any(|series| position.follows(series.current().received()))
     }
 
     /// Counts messages before this one as lost if it is the first one of its series in an inbox.
-    pub(crate) fn start_after_loss(&mut self, inboxes: &[u64], message: &Incoming, lost: u64) {
-        let Incoming { series, number, ref parents, .. } = *message;
-        let count = number.count.saturating_sub(1);
-        let start = SeqNo { count: count - lost.min(count), ..number };
+    pub(crate) fn start_after_loss(&mut self, now: Instant, inboxes: &[u64], message: &Incoming, lost: u64) {
+        let start = message.position.back(1).back(lost);
         for inbox in inboxes {
             if let Some(inbox) = self.all.get_mut(inbox) {
-                inbox.progress_of(series, parents, start);
+                inbox.messages.ledger.open(now, message.source, &message.parents, start);
             }
         }
-    }
-}
-
-/// Flow control: senders learn how far their messages were read.
-impl Inboxes {
-    pub(crate) fn with_backpressure(&self) -> impl Iterator<Item = &InboxQueue> {
-        self.all.values().filter(|inbox| inbox.options.has_backpressure())
-    }
-
-    /// Returns the last message that all inboxes with backpressure have read; `None` if they have received none.
-    pub(crate) fn read_up_to(&self, from: MemberId, topic: TopicKey) -> Option<u64> {
-        let series = Series { from, topic, to: Audience::Subscribers };
-        let progress = self.with_backpressure().filter_map(|inbox| inbox.progress.get(&series));
-        progress.map(|progress| progress.read.count).min()
-    }
-
-    /// Returns the topics on which a sender may wait for this member.
-    pub(crate) fn topics_read_from(&self, from: MemberId) -> BTreeSet<TopicKey> {
-        let series = self.with_backpressure().flat_map(InboxQueue::recent_series);
-        let published = series.filter(|series| series.from == from && series.to == Audience::Subscribers);
-        published.map(|series| series.topic).collect()
-    }
-
-    /// Returns the `Read` messages that are due after an inbox was read: sender, topic, and the last number read there.
-    pub(crate) fn take_due_reads(&mut self, id: u64, now: Instant) -> Vec<(MemberId, TopicKey, u64)> {
-        let Some(inbox) = self.all.get_mut(&id) else {
-            violated!("only an open inbox has due reads");
-            return Vec::new();
-        };
-        let mut due = Vec::new();
-        let mut report = |from, unreported: Unreported| {
-            due.extend(unreported.topics.into_iter().map(|(topic, number)| (from, topic, number)));
-        };
-        for Read { from, topic, number, bytes } in inbox.reads.drain(..) {
-            let unreported = self.unreported.entry(from).or_default();
-            unreported.bytes += bytes;
-            unreported.topics.insert(topic, number);
-            if unreported.bytes >= WINDOW / 2 {
-                report(from, self.unreported.remove(&from).unwrap_or_default());
-            }
-        }
-        if self.unreported.len() >= UNREPORTED_MAX {
-            for (from, unreported) in core::mem::take(&mut self.unreported) {
-                report(from, unreported);
-            }
-        }
-        for (from, topic, number) in inbox.take_periodic_reads(now) {
-            // Not if another inbox is behind this one: the sender waits for that one, which may not be read at all.
-            if self.read_up_to(from, topic) == Some(number) {
-                due.push((from, topic, number));
-            }
-        }
-        due
     }
 }

@@ -393,6 +393,7 @@ impl<T: Transport> Links<T> {
         let mut reader = FrameReader {
             link: link.id(),
             from: link.wire.peer(),
+            epoch: link.wire.epoch(),
             is_proven: link.wire.is_proven(),
             now: cx.now,
             incomplete: &mut link.incomplete,

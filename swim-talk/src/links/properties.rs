@@ -67,6 +67,7 @@ impl Receiver {
         let mut reader = FrameReader {
             link: LinkId::default(),
             from: member(0),
+            epoch: swim_core::Epoch::default(),
             is_proven: false,
             now: Instant::ZERO,
             in_memory: &mut self.in_memory,

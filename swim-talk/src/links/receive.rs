@@ -6,7 +6,7 @@ use core::iter::Peekable;
 
 use bytes::{Bytes, BytesMut};
 use swim_codec::{LinkMessage, LinkMessages, LinkOpen};
-use swim_core::{Instant, MemberId};
+use swim_core::{Epoch, Instant, MemberId};
 
 use super::reassembly::{Incomplete, Reassembled};
 use super::replacement::Resume;
@@ -47,6 +47,7 @@ impl Buffers {
 /// Reads the messages in the frames of one link.
 pub(super) struct FrameReader<'a> {
     pub(super) from: MemberId,
+    pub(super) epoch: Epoch,
     pub(super) link: LinkId,
     /// Whether the frames are sealed for this pair of members.
     pub(super) is_proven: bool,
@@ -157,7 +158,8 @@ impl FrameReader<'_> {
                 // The first part contains the header, which is enough to report the loss in its place.
                 let start =
                     Received::decode(self.from, bytes, |from, to| Bytes::copy_from_slice(&bytes[from..to]));
-                self.received.extend(start.map(|start| Received { is_too_long: true, ..start }));
+                let epoch = Some(self.epoch);
+                self.received.extend(start.map(|start| Received { is_too_long: true, epoch, ..start }));
             }
             Reassembled::Invalid => return false,
         }
@@ -188,7 +190,8 @@ impl FrameReader<'_> {
         count(&mut self.stats.messages_received);
         match received {
             Some(received) => {
-                self.received.push_back(Received { is_proven: self.is_proven, link: self.link, ..received });
+                let Self { is_proven, link, epoch, .. } = *self;
+                self.received.push_back(Received { is_proven, link, epoch: Some(epoch), ..received });
             }
             None => count(&mut self.stats.headers_unknown),
         }

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use super::Talk;
 use crate::call_error::{CallError, CallErrorKind};
 use crate::header::{Header, Payload, Received};
-use crate::inbox::{Audience, Series};
+use crate::inbox::{Audience, Source};
 use crate::links::Lane;
 
 impl Talk {
@@ -28,9 +28,9 @@ impl Talk {
                     Some(number) => (Audience::One, number),
                     None => (Audience::Subscribers, number),
                 };
-                let series = Series { from: received.from, topic, to };
-                cx.on_first_seq_no(received, series, number);
-                cx.on_last_seq_no(series, number);
+                let source = Source { from: received.from, topic, to };
+                cx.on_first_seq_no(received, source, number);
+                cx.on_last_seq_no(source, cx.position_of(received, number));
             }
             // The next message of its series shows the loss of a forwarded one.
             _ => {}

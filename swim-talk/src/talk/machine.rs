@@ -16,7 +16,7 @@ use crate::context::Ready;
 use crate::earlier::barrier;
 use crate::groups::Groups;
 use crate::header::{Cargo, HOPS_MAX, Header, Id, LOCK_TOPIC, Payload, Received, SeqNo};
-use crate::inbox::{Audience, Series};
+use crate::inbox::{Audience, Source};
 use crate::links::{Lane, LinkEvent};
 use crate::stats::count;
 use crate::store::Services;
@@ -201,9 +201,9 @@ impl Talk {
             return self.on_too_long(&received);
         }
         if !self.held.is_empty()
-            && let Some((series, number)) = Series::of(&received)
+            && let Some((source, number)) = Source::of(&received)
         {
-            self.apply_number_of_earlier_epoch(series, number);
+            self.apply_number_of_earlier_epoch(source, self.cx.position_of(&received, number));
         }
         let Self { cx, publisher, calls, responder, broadcasts, locks, .. } = self;
         let Received { peer, from, .. } = received;
@@ -216,14 +216,20 @@ impl Talk {
                 let to = if is_unicast { Audience::One } else { Audience::Subscribers };
                 // Not for an earlier epoch of this member, which the sender may still know.
                 if reader_epoch == SeqNo::new(cx.node.local().epoch(), 0).epoch {
-                    cx.on_first_seq_no(&received, Series { from, topic, to }, number);
+                    cx.on_first_seq_no(&received, Source { from, topic, to }, number);
                 }
             }
             Header::LastSeqNo { topic, number } => {
-                cx.on_last_seq_no(Series { from, topic, to: Audience::Subscribers }, number);
+                cx.on_last_seq_no(
+                    Source { from, topic, to: Audience::Subscribers },
+                    cx.position_of(&received, number),
+                );
             }
             Header::LastUnicastSeqNo { topic, number } => {
-                cx.on_last_seq_no(Series { from, topic, to: Audience::One }, number);
+                cx.on_last_seq_no(
+                    Source { from, topic, to: Audience::One },
+                    cx.position_of(&received, number),
+                );
             }
             Header::Read { topic, number } => publisher.on_read(cx, from, topic, number),
             Header::Ask { call, topic, timeout, acks, .. } => {

@@ -10,8 +10,8 @@ use core::time::Duration;
 use swim_core::{Instant, MemberId};
 
 use super::Talk;
-use crate::header::{Header, Received, SeqNo};
-use crate::inbox::{Audience, Series};
+use crate::header::{Header, Received};
+use crate::inbox::{Audience, Position, Source};
 use crate::links::Lane;
 
 /// Time without a byte after which no further message is expected. A link that hangs is replaced within it.
@@ -25,14 +25,14 @@ const SERIES_MAX: usize = 4_096;
 
 #[derive(Default)]
 pub(super) struct HeldNumbers {
-    all: BTreeMap<Series, Held>,
+    all: BTreeMap<Source, Held>,
     /// No number is due before this time.
     next: Option<Instant>,
 }
 
 #[derive(Clone, Copy)]
 struct Held {
-    last: SeqNo,
+    last: Position,
     route: Route,
     due: Instant,
     until: Instant,
@@ -65,35 +65,37 @@ impl Talk {
             Header::LastUnicastSeqNo { topic, number } => (topic, Audience::One, number),
             _ => return,
         };
-        let series = Series { from: received.from, topic, to };
-        self.apply_number_of_earlier_epoch(series, last);
-        let is_full = self.held.all.len() >= SERIES_MAX && !self.held.all.contains_key(&series);
-        if is_full || !self.cx.inboxes.lacks(series, last) {
-            return self.cx.on_last_seq_no(series, last);
+        let source = Source { from: received.from, topic, to };
+        let last = self.cx.position_of(received, last);
+        self.apply_number_of_earlier_epoch(source, last);
+        let is_full = self.held.all.len() >= SERIES_MAX && !self.held.all.contains_key(&source);
+        let is_replaced =
+            self.held.all.get(&source).is_some_and(|held| last.process.is_before(held.last.process));
+        if is_full || is_replaced || !self.cx.inboxes.lacks(source, last) {
+            return self.cx.on_last_seq_no(source, last);
         }
         // A repetition does not start the time again.
-        if self.held.all.get(&series).is_none_or(|held| last.follows(held.last)) {
+        if self.held.all.get(&source).is_none_or(|held| last.follows(held.last)) {
             let (due, until) = (self.cx.now + HOLD_MIN, self.cx.now + HOLD_MAX);
-            self.held.all.insert(series, Held { last, route, due, until });
+            self.held.all.insert(source, Held { last, route, due, until });
             self.held.next = Some(self.held.next.map_or(due, |next| next.min(due)));
         }
     }
 
-    /// Applies the held number of a series if its sender has restarted. After the next message it would be outdated.
-    pub(super) fn apply_number_of_earlier_epoch(&mut self, series: Series, next: SeqNo) {
-        if let Some(&Held { last, .. }) = self.held.all.get(&series)
-            && last.epoch != next.epoch
-            && next.follows(last)
+    /// Applies the held number of a series if its sender has restarted, so that its loss is reported before the next message.
+    pub(super) fn apply_number_of_earlier_epoch(&mut self, source: Source, next: Position) {
+        if let Some(&Held { last, .. }) = self.held.all.get(&source)
+            && last.process.is_before(next.process)
         {
-            self.held.all.remove(&series);
-            self.cx.on_last_seq_no(series, last);
+            self.held.all.remove(&source);
+            self.cx.on_last_seq_no(source, last);
         }
     }
 
     /// Applies the numbers of a member after one of its links has broken, unless messages can still arrive.
     pub(super) fn apply_numbers_after_break(&mut self, member: MemberId) {
         if !self.cx.links.has_link(member, Lane::Bulk) {
-            self.apply_numbers(|series, held| series.from == member && held.route == Route::Direct);
+            self.apply_numbers(|source, held| source.from == member && held.route == Route::Direct);
         }
     }
 
@@ -102,10 +104,10 @@ impl Talk {
         if self.held.next.is_none_or(|next| now < next) {
             return;
         }
-        for (series, held) in self.held.all.iter_mut().filter(|(_, held)| held.due <= now) {
+        for (source, held) in self.held.all.iter_mut().filter(|(_, held)| held.due <= now) {
             let received = self.cx.links.last_received(|(peer, lane)| match held.route {
                 _ if lane == Lane::Quick => false,
-                Route::Direct => peer == series.from,
+                Route::Direct => peer == source.from,
                 Route::Forwarded { not_by } => Some(peer) != not_by,
             });
             held.due = received.map_or(now, |received| held.until.min(received + SILENCE));
@@ -113,18 +115,18 @@ impl Talk {
         self.apply_numbers(|_, held| held.due <= now);
     }
 
-    fn apply_numbers(&mut self, matches: impl Fn(Series, &Held) -> bool) {
+    fn apply_numbers(&mut self, matches: impl Fn(Source, &Held) -> bool) {
         let mut numbers = Vec::new();
-        self.held.all.retain(|&series, held| {
-            let is_match = matches(series, held);
+        self.held.all.retain(|&source, held| {
+            let is_match = matches(source, held);
             if is_match {
-                numbers.push((series, held.last));
+                numbers.push((source, held.last));
             }
             !is_match
         });
         self.held.next = self.held.all.values().map(|held| held.due).min();
-        for (series, last) in numbers {
-            self.cx.on_last_seq_no(series, last);
+        for (source, last) in numbers {
+            self.cx.on_last_seq_no(source, last);
         }
     }
 }

@@ -27,6 +27,7 @@ mod properties;
 mod recorded;
 mod reports;
 mod schemas;
+mod series;
 mod stores;
 mod subscriptions;
 mod turns;

@@ -1,0 +1,311 @@
+//! The queue of an inbox's messages, and the policies for a full one.
+//!
+//! ```text
+//!  arrival ──► series ── in order ──► policy ── room ──► queue ──► program
+//!                │                      │                  │          ▲
+//!           gap, or late             no room            evicted       │
+//!                └──────────────────────┴────► discard ◄───┘          │
+//!                                                 └──► losses ── Missed
+//! ```
+//!
+//! The [series](super::series) has counted a message before any policy sees it. A policy can then queue it, or pass it to
+//! [`MessageQueue::discard`], which reports it. The only other outcome is one that the program has asked for: a coalescing inbox
+//! replaces a message by a later one.
+
+use alloc::collections::{BTreeMap, VecDeque};
+
+use swim_core::{Instant, MemberId};
+
+use super::ledger::Ledger;
+use super::losses::{Loss, Losses, Place};
+use super::process::Position;
+use super::series::Arrival;
+use super::{Incoming, Source, SubscribeOptions, WhenFull};
+use crate::message::Delivery;
+use crate::stats::{TalkStats, count};
+use crate::topic::TopicId;
+
+/// Number of bytes that the earlier processes of a sender can leave unread in an inbox with backpressure, unless two windows are
+/// more. Each process sends its first window without waiting, so nothing else bounds a crash loop.
+const EARLIER_BACKLOG_MAX: u64 = 32 << 20;
+
+#[cfg_attr(test, derive(Clone, Debug))]
+pub(super) struct MessageQueue {
+    options: SubscribeOptions,
+    /// Number of unread bytes at which a publisher waits, if the inbox has backpressure.
+    pub(super) window: u64,
+    items: VecDeque<Item>,
+    /// Of the items, with the messages of their runs.
+    used: Room,
+    /// Number of those messages that are delivered as requests.
+    jobs: usize,
+    /// Number of messages and requests that were queued. Orders both.
+    last_order: u64,
+    pub(super) ledger: Ledger,
+    losses: Losses,
+}
+
+#[cfg_attr(test, derive(Clone, Debug))]
+struct Item {
+    order: u64,
+    message: Incoming,
+}
+
+/// A part of the limits of an inbox, which messages and requests share.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Room {
+    pub(super) items: usize,
+    pub(super) bytes: usize,
+}
+
+/// Input.
+impl MessageQueue {
+    pub(super) fn new(topics: &[TopicId], options: SubscribeOptions, window: u64) -> Self {
+        Self {
+            options,
+            window,
+            items: VecDeque::new(),
+            used: Room::default(),
+            jobs: 0,
+            last_order: 0,
+            ledger: Ledger::new(topics),
+            losses: Losses::default(),
+        }
+    }
+
+    /// Handles a message and its run. `requests` is the room that queued requests take.
+    pub(super) fn push(
+        &mut self,
+        now: Instant,
+        mut message: Incoming,
+        requests: Room,
+        stats: &mut TalkStats,
+    ) {
+        if message.is_numbered() {
+            let Arrival { lost, late } = self.ledger.receive(now, &message);
+            if lost > 0 {
+                self.discard(&message, lost, Place::Back(self.last_order));
+            }
+            for _ in 0..late {
+                if message.split_first().is_none() {
+                    return;
+                }
+            }
+        }
+        if message.count() > 1 && self.accepts_run(&message, requests) {
+            return self.enqueue(message);
+        }
+        while let Some(first) = message.split_first() {
+            self.admit(first, requests, stats);
+        }
+        self.admit(message, requests, stats);
+    }
+
+    /// Handles the last number that a sender has used. Returns whether it shows a loss.
+    pub(super) fn on_last_seq_no(&mut self, now: Instant, source: Source, last: Position) -> bool {
+        let Some((count @ 1.., subscribed)) = self.ledger.on_last(now, source, last) else { return false };
+        self.losses.add(source, Loss { count, subscribed }, Place::Back(self.last_order));
+        true
+    }
+
+    /// Reports messages of the source of this one as lost.
+    #[cold]
+    fn discard(&mut self, message: &Incoming, count: u64, place: Place) {
+        let subscribed = self.ledger.subscribed(message.source, &message.parents);
+        self.losses.add(message.source, Loss { count, subscribed }, place);
+    }
+
+    fn enqueue(&mut self, message: Incoming) {
+        self.occupy(&message);
+        self.losses.on_queued(message.source);
+        let order = self.next_order();
+        self.items.push_back(Item { order, message });
+    }
+
+    /// Returns the order of a new message or request.
+    pub(super) fn next_order(&mut self) -> u64 {
+        self.last_order += 1;
+        self.last_order
+    }
+}
+
+/// Policies.
+impl MessageQueue {
+    /// Queues one message, or discards one as [`WhenFull`] says.
+    fn admit(&mut self, message: Incoming, requests: Room, stats: &mut TalkStats) {
+        if self.options.coalesce
+            && let Some(at) = self.items.iter().position(|item| item.message.source == message.source)
+        {
+            return self.replace(at, message);
+        }
+        while !self.accepts(&message, requests) {
+            count(&mut stats.inboxes_full);
+            if self.options.when_full == WhenFull::DropOldest && !self.items.is_empty() {
+                self.evict_first();
+            } else {
+                return self.discard(&message, 1, Place::Back(self.last_order));
+            }
+        }
+        self.enqueue(message);
+    }
+
+    fn accepts(&self, message: &Incoming, requests: Room) -> bool {
+        if self.has_window(message) {
+            return self.is_within_window(message, 0);
+        }
+        self.has_room(message.size(), requests)
+    }
+
+    /// Returns whether a message and its run are queued without dropping or replacing any message.
+    fn accepts_run(&self, message: &Incoming, requests: Room) -> bool {
+        if self.options.coalesce {
+            false
+        } else if self.has_window(message) {
+            self.is_within_window(message, message.size() as u64)
+        } else {
+            self.fits(1 + message.run.len(), message.size(), requests)
+        }
+    }
+
+    fn has_window(&self, message: &Incoming) -> bool {
+        self.options.has_backpressure() && message.is_numbered()
+    }
+
+    /// Returns whether the sender of a message keeps to its window, with `more` unread bytes than now.
+    fn is_within_window(&self, message: &Incoming, more: u64) -> bool {
+        // Two windows: the last message of one may be long, and a sender starts a new one after a link broke.
+        let limit = 2 * self.window;
+        let earlier_limit = limit.max(EARLIER_BACKLOG_MAX);
+        // The first comparison avoids a search for each message.
+        let is_crash_loop = self.used.bytes as u64 > earlier_limit
+            && self.ledger.backlog_beside(message.source.from, message.position.process) > earlier_limit;
+        self.ledger.unread_bytes(message) + more <= limit && !is_crash_loop
+    }
+
+    /// Returns whether the limits allow one more message or request of this size.
+    pub(super) fn has_room(&self, size: usize, requests: Room) -> bool {
+        self.used.items + requests.items == 0 || self.fits(1, size, requests)
+    }
+
+    fn fits(&self, items: usize, size: usize, requests: Room) -> bool {
+        self.used.items + requests.items + items <= self.options.max_messages
+            && self.used.bytes + requests.bytes + size <= self.options.max_bytes
+    }
+
+    fn evict_first(&mut self) {
+        if let Some(order) = self.first_order() {
+            // Merges the losses before it, which would otherwise pile up while nothing is read.
+            self.losses.advance_to(order);
+        }
+        if let Some(oldest) = self.dequeue(false) {
+            self.discard(&oldest, 1, Place::Front);
+        }
+    }
+
+    /// Puts a message in the place of an unread one. That is not reported as missed, and neither are those between the two.
+    fn replace(&mut self, at: usize, message: Incoming) {
+        if self.losses.supersede(message.source) {
+            self.ledger.hasten_report(message.source);
+        }
+        self.occupy(&message);
+        let replaced = core::mem::replace(&mut self.items[at].message, message);
+        self.release(&replaced);
+    }
+}
+
+/// The room that messages take.
+impl MessageQueue {
+    #[inline]
+    fn occupy(&mut self, message: &Incoming) {
+        self.used.items += 1 + message.run.len();
+        self.used.bytes += message.size();
+        if self.options.is_job(message) {
+            self.jobs += 1 + message.run.len();
+        }
+        if self.has_window(message) {
+            self.ledger.on_queued(message);
+        }
+    }
+
+    #[inline]
+    fn release(&mut self, message: &Incoming) {
+        self.used.items -= 1 + message.run.len();
+        self.used.bytes -= message.size();
+        if self.options.is_job(message) {
+            self.jobs -= 1 + message.run.len();
+        }
+        if self.has_window(message) {
+            self.ledger.on_dequeued(message);
+        }
+    }
+
+    /// Returns the number of messages that wait for a slot.
+    pub(super) fn count_jobs(&self) -> usize {
+        self.jobs
+    }
+
+    /// Returns the number of messages that wait for a slot, for each sender.
+    pub(super) fn jobs_by_sender(&self) -> BTreeMap<MemberId, u64> {
+        let mut counts = BTreeMap::new();
+        for Item { message, .. } in self.items.iter().filter(|item| self.options.is_job(&item.message)) {
+            *counts.entry(message.source.from).or_default() += message.count();
+        }
+        counts
+    }
+}
+
+/// Output.
+impl MessageQueue {
+    pub(super) fn is_empty(&self) -> bool {
+        self.items.is_empty() && self.losses.is_empty()
+    }
+
+    pub(super) fn first(&self) -> Option<&Incoming> {
+        self.items.front().map(|item| &item.message)
+    }
+
+    pub(super) fn first_order(&self) -> Option<u64> {
+        self.items.front().map(|item| item.order)
+    }
+
+    pub(super) fn has_loss_first(&self) -> bool {
+        self.losses.has_any_before(self.first_order().unwrap_or(u64::MAX))
+    }
+
+    /// Returns the next report that precedes the first message.
+    #[inline]
+    pub(super) fn next_loss(&mut self) -> Option<Delivery> {
+        if self.losses.is_empty() {
+            return None;
+        }
+        let (source, loss) =
+            self.losses.next(self.items.front().map(|item| (item.order, item.message.source)))?;
+        if self.options.has_backpressure() {
+            // At once, because the sender may have skipped this inbox.
+            self.ledger.hasten_report(source);
+            self.ledger.on_read(source);
+            // If a message follows the loss, only its read covers the lost ones.
+            self.ledger.hasten_report(source);
+        }
+        Some(loss.report(source))
+    }
+
+    /// Returns the first message, alone or with its run. Ask for [`next_loss`](Self::next_loss) before.
+    #[inline]
+    pub(super) fn next_message(&mut self, with_run: bool) -> Option<Incoming> {
+        let message = self.dequeue(with_run)?;
+        self.losses.on_delivered();
+        if self.has_window(&message) {
+            self.ledger.on_read(message.source);
+        }
+        Some(message)
+    }
+
+    #[inline]
+    fn dequeue(&mut self, with_run: bool) -> Option<Incoming> {
+        let first = if with_run { None } else { self.items.front_mut()?.message.split_first() };
+        let message = first.or_else(|| Some(self.items.pop_front()?.message))?;
+        self.release(&message);
+        Some(message)
+    }
+}

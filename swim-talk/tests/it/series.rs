@@ -1,0 +1,277 @@
+//! A series of messages belongs to one process of its sender, and each loss is reported in its place.
+
+use std::time::Duration;
+
+use sim::{Cluster, NodeId};
+use swim_core::{ClusterId, Config, Epoch, Instant, Local, Name, Node};
+use swim_talk::{
+    Bytes, Delivery, Dest, InboxId, SendError, SubscribeOptions, Talk, TalkConfig, TopicId, WhenFull,
+};
+
+use crate::app::{App, Apps as _, Runs, addr, id, ms, run, sealed};
+
+const TOPIC: TopicId = TopicId::new("series/a", "raw");
+const OTHER: TopicId = TopicId::new("series/b", "raw");
+const PREFIX: TopicId = TopicId::new("series/", "raw");
+/// The date at which a cluster starts, in milliseconds since 1970.
+const TODAY: u64 = 1_800_000_000_000;
+const DAY: u64 = 86_400_000;
+const SENDER: usize = 1;
+
+/// Member 0 is the seed and has the inbox, and member 1 sends.
+struct Members {
+    cluster: Cluster<App>,
+    nodes: Vec<NodeId>,
+    config: TalkConfig,
+    /// Number of messages that were accepted. Each begins with its number.
+    sent: u64,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Item {
+    Message(u64),
+    Missed(u64),
+}
+
+fn process(config: TalkConfig, number: usize, epoch: u64, seed: [u8; 32], now: Instant) -> App {
+    let (cluster, name) = (ClusterId::from_name("talk"), Name::new(&format!("m{number}")).unwrap());
+    let local = Local { cluster, name, addr: addr(number), epoch: Epoch::new(epoch).unwrap() };
+    let mut node = Node::new(Config::lan(), local, sealed(), seed, now).unwrap();
+    node.join(now, &[addr(0), addr(1)]);
+    let mut app = App::new(Talk::new(node, config).unwrap(), Runs::default());
+    app.reads = false;
+    app
+}
+
+fn waits() -> SubscribeOptions {
+    SubscribeOptions::new().when_full(WhenFull::Wait)
+}
+
+impl Members {
+    fn new(topic: TopicId, options: SubscribeOptions) -> Self {
+        let mut members = Self::start(TalkConfig::default(), 2, 0);
+        members.subscribe(0, topic, options);
+        members
+    }
+
+    /// Starts members whose sender has been running for `age` milliseconds.
+    fn start(config: TalkConfig, size: usize, age: u64) -> Self {
+        let mut cluster = Cluster::new(160);
+        let mut nodes = Vec::new();
+        for number in 0..size {
+            let epoch = if number == SENDER { TODAY - age } else { TODAY };
+            nodes.push(cluster.add(addr(number), |seed, now| process(config, number, epoch, seed, now)));
+        }
+        run(&mut cluster, ms(2_000));
+        Self { cluster, nodes, config, sent: 0 }
+    }
+
+    fn subscribe(&mut self, member: usize, topic: TopicId, options: SubscribeOptions) {
+        self.cluster.open(self.nodes[member], &[topic], options);
+        self.run(1_000);
+    }
+
+    fn run(&mut self, millis: u64) {
+        run(&mut self.cluster, ms(millis));
+    }
+
+    /// Restarts a member, and returns as soon as it has joined.
+    fn restart(&mut self, member: usize) {
+        let (config, node) = (self.config, self.nodes[member]);
+        let epoch = TODAY + u64::try_from(self.cluster.now().since(Instant::ZERO).as_millis()).unwrap();
+        self.cluster.restart(node, |seed, now| process(config, member, epoch, seed, now));
+        let until = self.cluster.now() + Duration::from_secs(5);
+        assert!(self.cluster.run_until(until, |cluster| !cluster.app(node).talk.is_joining()).is_some());
+    }
+
+    fn body(&self, len: usize) -> Bytes {
+        let mut body = vec![0; len.max(8)];
+        body[..8].copy_from_slice(&(self.sent + 1).to_be_bytes());
+        body.into()
+    }
+
+    fn tell(&mut self, to: Dest<'_>, topic: TopicId, len: usize) -> Result<usize, SendError> {
+        let body = self.body(len);
+        let receivers = self.cluster.tell(self.nodes[SENDER], to, topic, body)?;
+        self.sent += 1;
+        Ok(receivers)
+    }
+
+    fn publish(&mut self, topic: TopicId, count: usize, len: usize) {
+        for _ in 0..count {
+            assert!(self.tell(Dest::All, topic, len).unwrap() > 0);
+            self.run(5);
+        }
+        self.run(100);
+    }
+
+    fn next_of(&mut self, member: usize, inbox: InboxId) -> Option<Item> {
+        let delivery = self.cluster.with(self.nodes[member], |app, now| app.talk.next_delivery(now, inbox));
+        Some(match delivery.unwrap()? {
+            Delivery::Message(message) => {
+                Item::Message(u64::from_be_bytes(*message.body().first_chunk().unwrap()))
+            }
+            Delivery::Missed { count, .. } => Item::Missed(count),
+            other => panic!("{other:?}"),
+        })
+    }
+
+    fn next(&mut self) -> Option<Item> {
+        self.next_of(0, *self.cluster.app(self.nodes[0]).inboxes.last().unwrap())
+    }
+
+    fn read_all(&mut self) -> Vec<Item> {
+        std::iter::from_fn(|| self.next()).collect()
+    }
+}
+
+fn messages(numbers: impl IntoIterator<Item = u64>) -> Vec<Item> {
+    numbers.into_iter().map(Item::Message).collect()
+}
+
+/// Returns the numbers of delivered and of missed messages.
+fn totals(items: &[Item]) -> (u64, u64) {
+    let (mut delivered, mut missed) = (0, 0);
+    for item in items {
+        match item {
+            Item::Message(_) => delivered += 1,
+            Item::Missed(count) => missed += count,
+        }
+    }
+    (delivered, missed)
+}
+
+#[test]
+fn the_messages_of_a_sender_that_restarts_after_months_arrive() {
+    for age in [DAY, 30 * DAY, 80 * DAY, 400 * DAY] {
+        let mut members = Members::start(TalkConfig::default(), 2, age);
+        members.subscribe(0, TOPIC, SubscribeOptions::new());
+        for _ in 0..2 {
+            for to in [Dest::All, Dest::One(id(0))] {
+                assert_eq!(members.tell(to, TOPIC, 8), Ok(1));
+            }
+            members.run(100);
+            members.restart(SENDER);
+        }
+        assert_eq!(members.read_all(), messages(1..=4), "after {} days", age / DAY);
+    }
+}
+
+/// The first message of the new process reaches some subscribers before the news of its start.
+#[test]
+fn the_forwarded_messages_of_a_sender_that_restarts_after_months_arrive() {
+    let mut config = TalkConfig::default();
+    config.max_direct = 2;
+    let mut members = Members::start(config, 8, 30 * DAY);
+    for member in 2..8 {
+        members.subscribe(member, TOPIC, SubscribeOptions::new());
+    }
+    members.publish(TOPIC, 2, 8);
+    // Only the seed hears of the restart from the sender, and the others only from its gossip.
+    members.restart(SENDER);
+    members.publish(TOPIC, 2, 8);
+    for member in 2..8 {
+        let inbox = members.cluster.app(members.nodes[member]).inboxes[0];
+        let items: Vec<Item> = std::iter::from_fn(|| members.next_of(member, inbox)).collect();
+        assert_eq!(items, messages(1..=4), "m{member}");
+    }
+}
+
+#[test]
+fn a_restarted_publisher_waits_for_a_subscriber_that_still_reads_its_earlier_messages() {
+    // A window takes longer to read than a publisher waits for a subscriber that does not read.
+    for (subscribed, topics) in [(TOPIC, [TOPIC; 3]), (PREFIX, [TOPIC, OTHER, TOPIC])] {
+        let mut members = Members::new(subscribed, waits());
+        let mut items = Vec::new();
+        for topic in topics {
+            let last = members.sent + 25;
+            while members.sent < last {
+                while members.sent < last && members.tell(Dest::All, topic, 100_000).is_ok() {}
+                members.run(1_500);
+                items.extend(members.next());
+            }
+            members.restart(SENDER);
+        }
+        items.extend(members.read_all());
+        assert_eq!(items, messages(1..=75));
+    }
+}
+
+#[test]
+fn short_runs_of_a_publisher_lose_nothing_at_a_subscriber_with_backpressure() {
+    let mut members = Members::new(TOPIC, waits());
+    for _ in 0..6 {
+        members.publish(TOPIC, 2, 500_000);
+        members.restart(SENDER);
+    }
+    assert_eq!(members.read_all(), messages(1..=12));
+}
+
+#[depth::large_test]
+fn a_publisher_in_a_crash_loop_fills_a_bounded_part_of_an_inbox_with_backpressure() {
+    let mut members = Members::new(PREFIX, waits());
+    for number in 0..50 {
+        members.publish(TopicId::new(&format!("series/{number}"), "raw"), 1, 1 << 20);
+        members.restart(SENDER);
+    }
+    assert_eq!(totals(&members.read_all()), (32, 18));
+}
+
+#[test]
+fn a_full_inbox_counts_the_lost_messages_of_each_run_of_a_sender() {
+    for when_full in [WhenFull::DropOldest, WhenFull::DropNewest] {
+        let mut members = Members::new(TOPIC, SubscribeOptions::new().max_messages(3).when_full(when_full));
+        for _ in 0..7 {
+            members.publish(TOPIC, 2, 8);
+            members.restart(SENDER);
+        }
+        let expected = match when_full {
+            WhenFull::DropOldest => [vec![Item::Missed(11)], messages(12..=14)],
+            _ => [messages(1..=3), vec![Item::Missed(11)]],
+        };
+        assert_eq!(members.read_all(), expected.concat());
+    }
+}
+
+#[test]
+fn a_loss_on_a_quiet_topic_is_reported_in_its_place_beside_a_busy_one() {
+    let mut members = Members::new(PREFIX, SubscribeOptions::new().max_messages(2));
+    members.publish(OTHER, 1, 8);
+    members.publish(TOPIC, 2, 8);
+    assert_eq!(members.read_all(), [Item::Missed(1), Item::Message(2), Item::Message(3)]);
+
+    let options = SubscribeOptions::new().max_messages(2).when_full(WhenFull::DropNewest);
+    let mut members = Members::new(PREFIX, options);
+    members.publish(TOPIC, 2, 8);
+    members.publish(OTHER, 1, 8);
+    assert_eq!(members.next(), Some(Item::Message(1)));
+    members.publish(TOPIC, 1, 8);
+    assert_eq!(members.read_all(), [Item::Message(2), Item::Missed(1), Item::Message(4)]);
+}
+
+#[test]
+fn losses_on_many_topics_do_not_keep_a_slow_subscriber_from_its_messages() {
+    let mut members = Members::new(PREFIX, SubscribeOptions::new().max_messages(2));
+    let mut items = Vec::new();
+    for number in 0..200 {
+        members.tell(Dest::All, TopicId::new(&format!("series/{number}"), "raw"), 8).unwrap();
+        if number % 4 == 3 {
+            members.run(10);
+            items.extend(members.next());
+        }
+    }
+    assert!(totals(&items).0 >= 2, "{items:?}");
+    items.extend(members.read_all());
+    let (delivered, missed) = totals(&items);
+    assert_eq!(delivered + missed, 200);
+}
+
+#[test]
+fn a_coalescing_subscriber_with_backpressure_that_has_read_everything_blocks_no_publisher() {
+    let mut members = Members::new(TOPIC, waits().coalesce());
+    for round in 1..=3 {
+        members.publish(TOPIC, 10, 100_000);
+        assert_eq!(members.read_all(), messages([10 * round]));
+        members.run(100);
+    }
+}
