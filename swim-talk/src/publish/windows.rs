@@ -6,6 +6,9 @@
 //!
 //! A subscriber of a parent topic has one window for all topics below it. Otherwise a sender with a topic for each message
 //! would never wait.
+//!
+//! The windows of a subscriber belong to one process at each end. They all end when either has another epoch, when the subscriber
+//! is no longer live, or when a link breaks: what they count will then never be reported. The next message starts an empty one.
 
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
@@ -29,8 +32,8 @@ const MESSAGE_OVERHEAD: u64 = 64;
 /// The time, and the state of members and links. A trait, so that a model can stand in for the [`Context`].
 pub(crate) trait Peers {
     fn now(&self) -> Instant;
-    fn epoch_of(&self, member: MemberId) -> Option<Epoch>;
-    fn is_live(&self, member: MemberId) -> bool;
+    /// Returns the epochs of this member and of another one; `None` unless that is live.
+    fn epochs_with(&self, member: MemberId) -> Option<[Epoch; 2]>;
     /// Returns the ticket of the last message that was queued for any member.
     fn last_ticket(&self) -> Ticket;
     /// Returns the time of the last sign that the messages up to a ticket get through; `None` if none is in flight.
@@ -42,12 +45,8 @@ impl Peers for Context {
         self.now
     }
 
-    fn epoch_of(&self, member: MemberId) -> Option<Epoch> {
-        Self::epoch_of(self, member)
-    }
-
-    fn is_live(&self, member: MemberId) -> bool {
-        Self::is_live(self, member)
+    fn epochs_with(&self, member: MemberId) -> Option<[Epoch; 2]> {
+        if self.is_live(member) { Some([self.node.local().epoch(), self.epoch_of(member)?]) } else { None }
     }
 
     fn last_ticket(&self) -> Ticket {
@@ -66,6 +65,8 @@ pub(crate) struct Windows {
     topics: BTreeMap<TopicKey, TopicWindows>,
     /// By subscriber and parent topic.
     shared: BTreeMap<(MemberId, TopicKey), SharedWindow>,
+    /// The processes to which the windows of each subscriber belong.
+    epochs: BTreeMap<MemberId, Option<[Epoch; 2]>>,
 }
 
 #[derive(Default)]
@@ -96,7 +97,6 @@ struct SharedWindow {
     /// Sum of the unread bytes of all its topics.
     unread: u64,
     wait: Wait,
-    epoch: Option<Epoch>,
 }
 
 /// Whether the sender waits for a subscriber.
@@ -172,13 +172,16 @@ impl Windows {
         for &Receiver { id: member, window: limit, shared_window, .. } in members() {
             count += 1;
             let window = shared_window.map_or(Window::Own(Wait::No), Window::Shared);
-            let reader = windows.readers.entry(member).or_insert(Reader { read: total, limit, window });
-            // The member may have restarted with another setting.
+            let reader = windows.readers.entry(member).or_insert_with(|| {
+                self.epochs.entry(member).or_insert_with(|| peers.epochs_with(member));
+                Reader { read: total, limit, window }
+            });
+            // The register with its setting may arrive after its subscription.
             reader.limit = limit;
             let (unread, wait) = match &mut reader.window {
                 Window::Own(wait) => (total - reader.read, wait),
                 Window::Shared(parent) => {
-                    let new = || SharedWindow { unread: 0, wait: Wait::No, epoch: peers.epoch_of(member) };
+                    let new = || SharedWindow { unread: 0, wait: Wait::No };
                     let shared = self.shared.entry((member, *parent)).or_insert_with(new);
                     (shared.unread, &mut shared.wait)
                 }
@@ -266,6 +269,10 @@ impl Windows {
         let after = windows.sent.partition_point(|&(sent, _)| sent <= number);
         let last = after.checked_sub(1).and_then(|last| windows.sent.get(last));
         let mut read = last.map_or(0, |&(_, total)| total);
+        if windows.sent.back().is_some_and(|&(latest, _)| number > latest) {
+            // It is meant for an earlier process of this member, and only shows that the subscriber reads.
+            read = 0;
+        }
         let opened = match &mut reader.window {
             Window::Own(wait) => {
                 if core::mem::replace(wait, Wait::No).is_skipped(now) {
@@ -291,16 +298,20 @@ impl Windows {
 
     /// Opens the windows of a subscriber after a link broke: messages in flight are lost, and will not be read.
     pub(crate) fn on_lost(&mut self, to: MemberId) {
+        self.epochs.remove(&to);
         self.shared.retain(|&(member, _), _| member != to);
         self.topics.retain(|_, windows| windows.readers.remove(&to).is_none() || !windows.is_idle());
     }
 
-    /// Opens the shared windows of subscribers that have restarted or are gone. They would never report those topics.
+    /// Ends the windows whose processes have ended.
     pub(crate) fn on_members_changed(&mut self, peers: &impl Peers) {
-        let is_gone = |member, epoch| !peers.is_live(member) || peers.epoch_of(member) != epoch;
-        while let Some((&(member, _), _)) =
-            self.shared.iter().find(|((member, _), it)| is_gone(*member, it.epoch))
-        {
+        let mut ended = Vec::new();
+        for (&member, &epochs) in &self.epochs {
+            if epochs.is_none() || epochs != peers.epochs_with(member) {
+                ended.push(member);
+            }
+        }
+        for member in ended {
             self.on_lost(member);
         }
     }

@@ -275,3 +275,16 @@ fn a_coalescing_subscriber_with_backpressure_that_has_read_everything_blocks_no_
         members.run(100);
     }
 }
+
+#[test]
+fn the_next_process_of_a_skipped_subscriber_gets_all_messages() {
+    let mut members = Members::new(TOPIC, waits());
+    while members.tell(Dest::All, TOPIC, 100_000).is_ok() {}
+    // No connection is left whose end would show the restart.
+    members.run(100_000);
+    members.restart(0);
+    members.subscribe(0, TOPIC, waits());
+    let before = members.sent;
+    members.publish(TOPIC, 5, 100_000);
+    assert_eq!(members.read_all(), messages(before + 1..=before + 5));
+}
