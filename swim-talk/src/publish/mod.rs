@@ -120,14 +120,26 @@ impl Publisher {
         body: Bytes,
     ) -> Result<(), SendError> {
         let series = SeriesKey { topic: topic.raw(), to: Some(member) };
-        let (base, number) = self.next_seq_no(series);
-        let seq_no = SeqNo::new(cx.node.local().epoch(), number);
-        let payload = Payload::to_member(topic, name, seq_no, body).with_base(base);
+        let (number, payload) = self.next_to(cx, member, topic, name, body);
         let parents = payload.ids.clone();
         cx.send(member, Lane::Bulk, self.with_start_seq_if_needed(cx, member, payload))?;
         self.record_sent(cx, series, number, parents, None);
         self.on_queued(cx, member);
         Ok(())
+    }
+
+    /// Returns the next message of the series to one member, and its number.
+    fn next_to(
+        &mut self,
+        cx: &Context,
+        member: MemberId,
+        topic: &TopicId,
+        name: &str,
+        body: Bytes,
+    ) -> (u64, Payload) {
+        let (base, number) = self.next_seq_no(SeriesKey { topic: topic.raw(), to: Some(member) });
+        let seq_no = SeqNo::new(cx.node.local().epoch(), number);
+        (number, Payload::to_member(topic, name, seq_no, body).with_base(base))
     }
 
     /// Sends a message to some members. Returns the number of those that it may reach.
@@ -144,7 +156,13 @@ impl Publisher {
             for member in receivers {
                 match self.send_to(cx, member, topic, name, body.clone()) {
                     Ok(()) => reached += 1,
-                    Err(_) => cx.lose(member, Cargo::Message),
+                    Err(_) => {
+                        // The program gets no error, so the number is used up, and the member detects the gap.
+                        let series = SeriesKey { topic: topic.raw(), to: Some(member) };
+                        let (number, payload) = self.next_to(cx, member, topic, name, Bytes::new());
+                        self.record_sent(cx, series, number, payload.ids.clone(), None);
+                        self.discard(cx, member, payload.cargo);
+                    }
                 }
             }
             return reached;
@@ -155,7 +173,7 @@ impl Publisher {
         let count = receivers.len();
         let unsent = cx.fan_out((cx.id, 0), 0, receivers, &payload);
         for &member in &unsent {
-            cx.lose(member, Cargo::Message);
+            self.discard(cx, member, payload.cargo);
         }
         count - unsent.len()
     }
@@ -230,10 +248,16 @@ impl Publisher {
             }
         }
         for member in unsent {
-            cx.lose(member, payload.cargo);
-            self.mark_unconfirmed(cx.now, Readers::One(member), RETRY);
+            self.discard(cx, member, payload.cargo);
         }
         Ok((receivers.members.len(), payload))
+    }
+
+    /// Gives up a message that the program has sent without an error, and that is not queued for a member. The next flush fails,
+    /// and the member receives the last sequence numbers.
+    fn discard(&mut self, cx: &mut Context, member: MemberId, cargo: Cargo) {
+        cx.lose(member, cargo);
+        self.mark_unconfirmed(cx.now, Readers::One(member), RETRY);
     }
 }
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use sim::{Cluster, NodeId};
-use swim_core::{ClusterId, Config, Epoch, Instant, Local, Name, Node};
+use swim_core::{ClusterId, Config, Epoch, Instant, Local, Member, Name, Node};
 use swim_talk::{
     Bytes, Delivery, Dest, InboxId, SendError, SubscribeOptions, Talk, TalkConfig, TopicId, WhenFull,
 };
@@ -287,4 +287,21 @@ fn the_next_process_of_a_skipped_subscriber_gets_all_messages() {
     let before = members.sent;
     members.publish(TOPIC, 5, 100_000);
     assert_eq!(members.read_all(), messages(before + 1..=before + 5));
+}
+
+#[test]
+fn messages_to_matching_members_that_do_not_fit_the_send_queue_are_reported_as_missed() {
+    let is_first = |member: &Member<'_>| member.name().id() == id(0);
+    for to in [Dest::All, Dest::Where(&is_first), Dest::Nearest(1)] {
+        let mut members = Members::new(TOPIC, SubscribeOptions::new().max_bytes(usize::MAX));
+        let body = members.body(500_000);
+        members.cluster.with(members.nodes[SENDER], |app, now| {
+            for _ in 0..20 {
+                app.talk.tell(now, to, TOPIC, body.clone()).unwrap();
+            }
+        });
+        members.run(1_000);
+        let (delivered, missed) = totals(&members.read_all());
+        assert!(missed > 0 && delivered + missed == 20, "{to:?}: {delivered} arrived, {missed} are missed");
+    }
 }
