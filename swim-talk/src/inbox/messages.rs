@@ -150,10 +150,9 @@ impl MessageQueue {
     }
 
     fn accepts(&self, message: &Incoming, requests: Room) -> bool {
-        if self.has_window(message) {
-            return self.is_within_window(message, 0);
-        }
-        self.has_room(message.size(), requests)
+        // Also beyond its window: messages to one member and broadcasts never wait for that.
+        (self.has_window(message) && self.is_within_window(message, 0))
+            || self.has_room(message.size(), requests)
     }
 
     /// Returns whether a message and its run are queued without dropping or replacing any message.

@@ -40,8 +40,11 @@ pub enum WhenFull {
     /// Drops the new message.
     DropNewest,
     /// Applies backpressure: publishers wait until there is room. If the inbox is not read for 10 s, they skip it. It
-    /// then holds [1 MiB](crate::TalkConfig::backpressure_window) for each sender and subscribed topic, instead of the limits
+    /// holds [1 MiB](crate::TalkConfig::backpressure_window) for each sender and subscribed topic, even beyond the limits
     /// of [`SubscribeOptions`].
+    ///
+    /// Only messages to all subscribers wait. Broadcasts and messages to selected members are dropped as with
+    /// [`DropNewest`](Self::DropNewest), once they exceed both those limits and two such windows.
     Wait,
 }
 

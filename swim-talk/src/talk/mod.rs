@@ -338,8 +338,8 @@ impl Talk {
     ///
     /// # Errors
     ///
-    /// [`SendError`] if no member will receive the message. It is [`Full`](SendError::Full) while a subscriber applies
-    /// backpressure; see [`WhenFull::Wait`](crate::WhenFull::Wait).
+    /// [`SendError`] if no member will receive the message. It is [`Full`](SendError::Full) if the send queue to the one receiver
+    /// is full, and for [`Dest::All`] while a subscriber applies [backpressure](crate::WhenFull::Wait).
     pub fn tell(
         &mut self,
         now: Instant,

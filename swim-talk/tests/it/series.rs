@@ -305,3 +305,15 @@ fn messages_to_matching_members_that_do_not_fit_the_send_queue_are_reported_as_m
         assert!(missed > 0 && delivered + missed == 20, "{to:?}: {delivered} arrived, {missed} are missed");
     }
 }
+
+#[test]
+fn an_inbox_with_backpressure_holds_as_many_messages_by_name_as_any_other() {
+    for options in [SubscribeOptions::new(), waits()] {
+        let mut members = Members::new(TOPIC, options);
+        for _ in 0..45 {
+            assert_eq!(members.tell(Dest::One(id(0)), TOPIC, 100_000), Ok(1));
+            members.run(10);
+        }
+        assert_eq!(totals(&members.read_all()), (41, 4), "{options:?}");
+    }
+}
