@@ -37,7 +37,9 @@ pub(super) struct MessageQueue {
     items: VecDeque<Item>,
     /// Of the items, with the messages of their runs.
     used: Room,
-    /// Number of those messages that are delivered as requests.
+    /// Size of the one message that may be longer than the whole inbox, or 0.
+    oversized: usize,
+    /// Number of the messages that are delivered as requests.
     jobs: usize,
     /// Number of messages and requests that were queued. Orders both.
     last_order: u64,
@@ -66,6 +68,7 @@ impl MessageQueue {
             window,
             items: VecDeque::new(),
             used: Room::default(),
+            oversized: 0,
             jobs: 0,
             last_order: 0,
             ledger: Ledger::new(topics),
@@ -150,9 +153,18 @@ impl MessageQueue {
     }
 
     fn accepts(&self, message: &Incoming, requests: Room) -> bool {
+        if self.has_window(message) && self.is_within_window(message, 0) {
+            return true;
+        }
         // Also beyond its window: messages to one member and broadcasts never wait for that.
-        (self.has_window(message) && self.is_within_window(message, 0))
-            || self.has_room(message.size(), requests)
+        let size = if self.oversized == 0 && self.is_oversized(message) { 0 } else { message.size() };
+        // One oversized message takes no room. The next short one would evict it before the program can wake.
+        let others = Room { bytes: self.used.bytes - self.oversized, ..self.used };
+        self.used.items + requests.items == 0 || self.fits(1, size, others, requests)
+    }
+
+    fn is_oversized(&self, message: &Incoming) -> bool {
+        message.run.len() == 0 && message.size() > self.options.max_bytes
     }
 
     /// Returns whether a message and its run are queued without dropping or replacing any message.
@@ -162,7 +174,7 @@ impl MessageQueue {
         } else if self.has_window(message) {
             self.is_within_window(message, message.size() as u64)
         } else {
-            self.fits(1 + message.run.len(), message.size(), requests)
+            self.fits(1 + message.run.len(), message.size(), self.used, requests)
         }
     }
 
@@ -181,14 +193,14 @@ impl MessageQueue {
         self.ledger.unread_bytes(message) + more <= limit && !is_crash_loop
     }
 
-    /// Returns whether the limits allow one more message or request of this size.
+    /// Returns whether the limits allow one more request of this size.
     pub(super) fn has_room(&self, size: usize, requests: Room) -> bool {
-        self.used.items + requests.items == 0 || self.fits(1, size, requests)
+        self.used.items + requests.items == 0 || self.fits(1, size, self.used, requests)
     }
 
-    fn fits(&self, items: usize, size: usize, requests: Room) -> bool {
-        self.used.items + requests.items + items <= self.options.max_messages
-            && self.used.bytes + requests.bytes + size <= self.options.max_bytes
+    fn fits(&self, items: usize, size: usize, messages: Room, requests: Room) -> bool {
+        messages.items + requests.items + items <= self.options.max_messages
+            && messages.bytes + requests.bytes + size <= self.options.max_bytes
     }
 
     fn evict_first(&mut self) {
@@ -206,9 +218,10 @@ impl MessageQueue {
         if self.losses.supersede(message.source) {
             self.ledger.hasten_report(message.source);
         }
-        self.occupy(&message);
-        let replaced = core::mem::replace(&mut self.items[at].message, message);
+        let replaced = self.items[at].message.clone();
         self.release(&replaced);
+        self.occupy(&message);
+        self.items[at].message = message;
     }
 }
 
@@ -218,6 +231,9 @@ impl MessageQueue {
     fn occupy(&mut self, message: &Incoming) {
         self.used.items += 1 + message.run.len();
         self.used.bytes += message.size();
+        if self.oversized == 0 && self.is_oversized(message) {
+            self.oversized = message.size();
+        }
         if self.options.is_job(message) {
             self.jobs += 1 + message.run.len();
         }
@@ -230,6 +246,9 @@ impl MessageQueue {
     fn release(&mut self, message: &Incoming) {
         self.used.items -= 1 + message.run.len();
         self.used.bytes -= message.size();
+        if self.oversized == message.size() && self.is_oversized(message) {
+            self.oversized = 0;
+        }
         if self.options.is_job(message) {
             self.jobs -= 1 + message.run.len();
         }

@@ -78,7 +78,7 @@ impl SubscribeOptions {
         Self { max_messages: max_messages.max(1), ..self }
     }
 
-    /// Sets the maximum number of bytes. An empty inbox accepts one message of any length.
+    /// Sets the maximum number of bytes. One message that is longer than that does not count.
     #[must_use]
     pub fn max_bytes(self, max_bytes: usize) -> Self {
         Self { max_bytes, ..self }

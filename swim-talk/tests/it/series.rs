@@ -317,3 +317,17 @@ fn an_inbox_with_backpressure_holds_as_many_messages_by_name_as_any_other() {
         assert_eq!(totals(&members.read_all()), (41, 4), "{options:?}");
     }
 }
+
+#[test]
+fn a_message_that_is_longer_than_an_inbox_arrives_with_the_short_ones_around_it() {
+    for when_full in [WhenFull::DropOldest, WhenFull::DropNewest] {
+        let mut members = Members::new(PREFIX, SubscribeOptions::new().max_bytes(4_000).when_full(when_full));
+        for (topic, len) in [(OTHER, 8), (TOPIC, 5_000), (OTHER, 8)] {
+            members.publish(topic, 1, len);
+        }
+        assert_eq!(members.read_all(), messages(1..=3));
+        // It holds only one of them.
+        members.publish(TOPIC, 3, 5_000);
+        assert_eq!(totals(&members.read_all()), (1, 2));
+    }
+}
