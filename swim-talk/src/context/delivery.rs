@@ -160,10 +160,33 @@ impl Context {
     }
 
     fn push_message(&mut self, id: u64, message: Incoming) {
-        if let Some(inbox) = self.inboxes.get_mut(id)
-            && inbox.push_message(self.now, message, &mut self.stats)
-        {
+        let Some(inbox) = self.inboxes.get_mut(id) else { return };
+        let (from, is_ignored, is_broadcast) =
+            (message.source.from, inbox.ignores(&message), message.stamp.is_some());
+        if inbox.push_message(self.now, message, &mut self.stats) {
             self.ready.push(Ready::Inbox(id));
+        }
+        if is_ignored && !is_broadcast {
+            self.warn_of_published(id, from);
+            // The program will not read it, and its sender may wait.
+            for (from, topic) in self.inboxes.take_due_reads(id) {
+                self.report_read(from, topic);
+            }
+        }
+    }
+
+    /// Logs the first published message that a service ignores. In release 0.6 it has run the handler, and a program may rely
+    /// on that.
+    fn warn_of_published(&mut self, inbox: u64, from: MemberId) {
+        if let Some(inbox) = self.inboxes.get_mut(inbox)
+            && !core::mem::replace(&mut inbox.has_ignored_published, true)
+        {
+            let topic = inbox.name();
+            let name = self.quoted_name(from);
+            self.warn(alloc::format!(
+                "{name} publishes on {topic}, and published messages do not run the handler; if they should, send them with \
+                 `tell`, or serve with `messages_as_requests`, in Python with `published=True`"
+            ));
         }
     }
 }

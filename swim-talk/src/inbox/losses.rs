@@ -42,6 +42,8 @@ pub(super) struct Loss {
 pub(super) enum Place {
     /// Before all queued messages.
     Front,
+    /// Behind the item with this order.
+    After(u64),
     /// Behind the last item, which has this order.
     Back(u64),
 }
@@ -74,8 +76,11 @@ impl Losses {
                 let order = *self.trailing.entry(source).or_insert(order);
                 loss.merge_into(&mut self.waiting, (order, source));
             }
+            Place::After(order) if self.waiting.len() < LOSSES_MAX => {
+                loss.merge_into(&mut self.waiting, (order, source));
+            }
             // Beyond the limit, a report comes too early rather than never.
-            Place::Front | Place::Back(_) => self.add_due(source, loss),
+            Place::Front | Place::After(_) | Place::Back(_) => self.add_due(source, loss),
         }
     }
 

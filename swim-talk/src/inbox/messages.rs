@@ -9,8 +9,8 @@
 //! ```
 //!
 //! The [series](super::series) has counted a message before any policy sees it. A policy can then queue it, or pass it to
-//! [`MessageQueue::discard`], which reports it. The only other outcome is one that the program has asked for: a coalescing inbox
-//! replaces a message by a later one.
+//! [`MessageQueue::discard`], which reports it. The only other outcomes are those that the program has asked for: a coalescing inbox
+//! replaces a message by a later one, and a typed service ignores one that runs no handler.
 
 use alloc::collections::{BTreeMap, VecDeque};
 
@@ -95,6 +95,14 @@ impl MessageQueue {
                 }
             }
         }
+        if self.options.ignores(&message) {
+            if self.has_window(&message) {
+                self.ledger.on_queued(&message);
+                self.ledger.on_dequeued(&message);
+                self.ledger.on_read(message.source);
+            }
+            return;
+        }
         if message.count() > 1 && self.accepts_run(&message, requests) {
             return self.enqueue(message);
         }
@@ -143,10 +151,9 @@ impl MessageQueue {
         }
         while !self.accepts(&message, requests) {
             count(&mut stats.inboxes_full);
-            if self.options.when_full == WhenFull::DropOldest && !self.items.is_empty() {
-                self.evict_first();
-            } else {
-                return self.discard(&message, 1, Place::Back(self.last_order));
+            match self.victim_for(&message) {
+                Some(at) => self.evict(at),
+                None => return self.discard(&message, 1, Place::Back(self.last_order)),
             }
         }
         self.enqueue(message);
@@ -203,13 +210,33 @@ impl MessageQueue {
             && messages.bytes + requests.bytes + size <= self.options.max_bytes
     }
 
-    fn evict_first(&mut self) {
-        if let Some(order) = self.first_order() {
-            // Merges the losses before it, which would otherwise pile up while nothing is read.
-            self.losses.advance_to(order);
+    /// Returns the index of the item that makes room for a message; `None` if that is dropped itself.
+    fn victim_for(&self, message: &Incoming) -> Option<usize> {
+        let is_job = self.options.is_job(message);
+        // Messages that run no handler take no room from jobs.
+        let oldest_other = || match self.used.items - self.jobs {
+            0 => None,
+            _ => self.items.iter().position(|item| !self.options.is_job(&item.message)),
+        };
+        match self.options.when_full {
+            WhenFull::DropOldest if is_job && !self.items.is_empty() => oldest_other().or(Some(0)),
+            WhenFull::DropOldest => oldest_other(),
+            WhenFull::DropNewest if is_job => oldest_other(),
+            WhenFull::DropNewest | WhenFull::Wait => None,
         }
-        if let Some(oldest) = self.dequeue(false) {
-            self.discard(&oldest, 1, Place::Front);
+    }
+
+    fn evict(&mut self, at: usize) {
+        let place = match at.checked_sub(1) {
+            Some(before) => Place::After(self.items[before].order),
+            None => {
+                // Merges the losses before it, which would otherwise pile up while nothing is read.
+                self.losses.advance_to(self.items[at].order);
+                Place::Front
+            }
+        };
+        if let Some(evicted) = self.dequeue(at, false) {
+            self.discard(&evicted, 1, place);
         }
     }
 
@@ -311,7 +338,7 @@ impl MessageQueue {
     /// Returns the first message, alone or with its run. Ask for [`next_loss`](Self::next_loss) before.
     #[inline]
     pub(super) fn next_message(&mut self, with_run: bool) -> Option<Incoming> {
-        let message = self.dequeue(with_run)?;
+        let message = self.dequeue(0, with_run)?;
         self.losses.on_delivered();
         if self.has_window(&message) {
             self.ledger.on_read(message.source);
@@ -320,9 +347,9 @@ impl MessageQueue {
     }
 
     #[inline]
-    fn dequeue(&mut self, with_run: bool) -> Option<Incoming> {
-        let first = if with_run { None } else { self.items.front_mut()?.message.split_first() };
-        let message = first.or_else(|| Some(self.items.pop_front()?.message))?;
+    fn dequeue(&mut self, at: usize, with_run: bool) -> Option<Incoming> {
+        let first = if with_run { None } else { self.items.get_mut(at)?.message.split_first() };
+        let message = first.or_else(|| Some(self.items.remove(at)?.message))?;
         self.release(&message);
         Some(message)
     }

@@ -20,6 +20,8 @@ pub struct SubscribeOptions {
     pub(super) serves: bool,
     pub(super) jobs: Jobs,
     pub(super) is_blocking: bool,
+    /// Set for a typed service, which has no use for a message that runs no handler.
+    only_requests: bool,
 }
 
 /// The messages that an inbox delivers as requests. Each variant includes the one before it.
@@ -61,6 +63,7 @@ impl Default for SubscribeOptions {
             serves: true,
             jobs: Jobs::None,
             is_blocking: false,
+            only_requests: false,
         }
     }
 }
@@ -140,6 +143,16 @@ impl SubscribeOptions {
     #[must_use]
     pub fn blocking_handlers(self) -> Self {
         Self { is_blocking: true, ..self }
+    }
+
+    /// Returns the options of a typed service.
+    pub(crate) fn of_service(self) -> Self {
+        Self { only_requests: true, ..self.tells_as_requests() }
+    }
+
+    /// Returns whether a message is not for this inbox, although its topic is.
+    pub(super) fn ignores(self, message: &Incoming) -> bool {
+        self.only_requests && !self.is_job(message)
     }
 
     /// Returns whether a message is delivered as a request. A broadcast never is.

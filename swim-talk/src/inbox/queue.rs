@@ -43,8 +43,8 @@ pub(crate) struct InboxQueue {
     pub(super) last_periodic_reads: Instant,
     /// Set at first, and after the program has found the inbox empty: the next item must wake it.
     pub(super) is_awaited: bool,
-    /// Set for a typed service until it has skipped a published message.
-    pub(crate) warns_of_published: bool,
+    /// Set once a typed service has ignored a published message.
+    pub(crate) has_ignored_published: bool,
 }
 
 /// Input.
@@ -64,7 +64,7 @@ impl InboxQueue {
             recent_jobs: RecentJobs::default(),
             last_periodic_reads: Instant::ZERO,
             is_awaited: true,
-            warns_of_published: false,
+            has_ignored_published: false,
         }
     }
 
@@ -79,6 +79,10 @@ impl InboxQueue {
             names => names.iter().map(|name| format!("{name:?}")).collect(),
         };
         names.join(" or ")
+    }
+
+    pub(crate) fn ignores(&self, message: &Incoming) -> bool {
+        self.options.ignores(message)
     }
 
     /// Queues a message, or reports a loss. Returns whether to wake the program.

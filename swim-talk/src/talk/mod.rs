@@ -19,7 +19,7 @@ use crate::dest::{Dest, SendError};
 use crate::header::{Intent, Payload, STORE_TOPIC};
 use crate::inbox::SubscribeOptions;
 use crate::locks::Locks;
-use crate::message::{CallId, Deliveries, Delivery, InboxId, Message, RequestId, Run, Stamp, WatchId};
+use crate::message::{CallId, Deliveries, Delivery, InboxId, RequestId, Run, Stamp, WatchId};
 use crate::owners::ShardKey;
 use crate::publish::Publisher;
 use crate::responder::{RawResponse, Responder, ResponseError};
@@ -528,9 +528,6 @@ impl Talk {
     pub fn next_delivery(&mut self, now: Instant, inbox: InboxId) -> Option<Delivery> {
         self.begin(now);
         let delivery = self.responder.next_delivery(&mut self.cx, inbox);
-        if let Some(Delivery::Message(Message { from, request: None, stamp: None, .. })) = delivery {
-            self.warn_of_published(inbox, from);
-        }
         if delivery.is_some() {
             self.repeat_notice(Ready::Inbox(inbox.0));
         }

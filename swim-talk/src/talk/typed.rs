@@ -1,9 +1,7 @@
 //! The functions of [`Talk`] for typed topics.
 
-use alloc::format;
 use alloc::vec::Vec;
 use core::marker::PhantomData;
-use core::mem;
 
 use swim_core::{Instant, MemberId, RegisterError};
 
@@ -165,10 +163,7 @@ impl Talk {
             // A one-way message has the schema without the response, and its sender may have left when it is read.
             self.cx.schemas.add_local(&topic.message_id());
         }
-        let id = self.open_named(now, &named, options.tells_as_requests())?;
-        if let Some(inbox) = self.cx.inboxes.get_mut(id.0) {
-            inbox.warns_of_published = true;
-        }
+        let id = self.open_named(now, &named, options.of_service())?;
         Ok(TypedService { id, types: PhantomData })
     }
 
@@ -214,21 +209,6 @@ impl Talk {
             Err(error) => RawResponse::Fault(error.into_handler_error()),
         };
         let _sent = self.answer(now, request.id(), response);
-    }
-
-    /// Logs the first published message that a service skips. In release 0.6 it has run the handler, and a program may rely
-    /// on that.
-    pub(super) fn warn_of_published(&mut self, inbox: InboxId, from: MemberId) {
-        if let Some(inbox) = self.cx.inboxes.get_mut(inbox.0)
-            && mem::take(&mut inbox.warns_of_published)
-        {
-            let topic = inbox.name();
-            let name = self.cx.quoted_name(from);
-            self.cx.warn(format!(
-                "{name} publishes on {topic}, and published messages do not run the handler; if they should, send them with \
-                 `tell`, or serve with `messages_as_requests`, in Python with `published=True`"
-            ));
-        }
     }
 }
 

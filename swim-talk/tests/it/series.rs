@@ -5,7 +5,8 @@ use std::time::Duration;
 use sim::{Cluster, NodeId};
 use swim_core::{ClusterId, Config, Epoch, Instant, Local, Member, Name, Node};
 use swim_talk::{
-    Bytes, Delivery, Dest, InboxId, SendError, SubscribeOptions, Talk, TalkConfig, TopicId, WhenFull,
+    Bytes, Delivery, Dest, InboxId, Raw, SendError, SubscribeOptions, Talk, TalkConfig, Topic, TopicId,
+    WhenFull,
 };
 
 use crate::app::{App, Apps as _, Runs, addr, id, ms, run, sealed};
@@ -329,5 +330,49 @@ fn a_message_that_is_longer_than_an_inbox_arrives_with_the_short_ones_around_it(
         // It holds only one of them.
         members.publish(TOPIC, 3, 5_000);
         assert_eq!(totals(&members.read_all()), (1, 2));
+    }
+}
+
+#[test]
+fn published_messages_take_no_room_from_the_jobs_of_an_inbox() {
+    for when_full in [WhenFull::DropOldest, WhenFull::DropNewest] {
+        let options = SubscribeOptions::new().max_messages(4).when_full(when_full).tells_as_requests();
+        let mut members = Members::new(TOPIC, options);
+        for _ in 0..4 {
+            members.tell(Dest::One(id(0)), TOPIC, 8).unwrap();
+            members.cluster.with(members.nodes[SENDER], |app, now| {
+                app.talk.publish(now, TOPIC, "", vec![0; 8].into()).unwrap();
+            });
+            members.run(10);
+        }
+        let mut items = members.read_all();
+        assert_eq!(totals(&items), (4, 4));
+        items.retain(|item| matches!(item, Item::Message(_)));
+        assert_eq!(items, messages(1..=4));
+    }
+}
+
+#[test]
+fn a_handler_that_publishes_on_its_own_topic_neither_loses_jobs_nor_waits_for_them() {
+    const WORK: Topic<Bytes, Bytes, Raw> = Topic::new("work");
+    for options in [SubscribeOptions::new(), waits()] {
+        let mut members = Members::start(TalkConfig::default(), 2, 0);
+        let serve = |app: &mut App, now| app.talk.serve(now, &[&WORK], options.max_active(1)).unwrap();
+        let service = members.cluster.with(members.nodes[0], serve).unwrap();
+        for _ in 0..100 {
+            members.tell(Dest::One(id(0)), WORK.id(), 8).unwrap();
+        }
+        members.run(100);
+        let result = Bytes::from(vec![0; 100_000]);
+        let handle_all = |app: &mut App, now| {
+            let mut handled = 0;
+            while let Some((_, request)) = app.talk.next_request(now, &service) {
+                assert_eq!(app.talk.publish(now, WORK.id(), "", result.clone()), Ok(1));
+                app.talk.respond(now, request, Ok(Bytes::new()));
+                handled += 1;
+            }
+            (handled, app.talk.stats().messages_missed)
+        };
+        assert_eq!(members.cluster.with(members.nodes[0], handle_all), Some((100, 0)), "{options:?}");
     }
 }
