@@ -85,7 +85,10 @@ impl Context {
         let Some((source, number)) = Source::of(&received) else { return violated!("it is a `Tell`") };
         let topic = source.topic;
         let inboxes = self.inboxes.receiving(core::iter::once(topic).chain(received.parents()));
+        let position = self.position_of(&received, number);
+        let last = Position { number: number.count + received.run.len() as u64, ..position };
         if inboxes.is_empty() {
+            self.inboxes.on_unsubscribed(source, last);
             for _ in 0..=received.run.len() {
                 count(&mut self.stats.topics_unknown);
             }
@@ -95,14 +98,12 @@ impl Context {
                 self.discard(Discard::Unwanted(topic), source.from, 1 + received.run.len() as u64, &cause);
             }
         }
-        let position = self.position_of(&received, number);
         if let Some(earlier) = received.earlier(topic, self.node.local().epoch()) {
             self.inboxes.start_series(self.now, &inboxes, source, &received.ids, position.back(earlier));
         }
         if let Some(base) = received.base(topic, number) {
             self.inboxes.skip_to(&inboxes, source, Position { number: base.count, ..position });
         }
-        let last = Position { number: number.count + received.run.len() as u64, ..position };
         let schema = received.schema(topic);
         let intent = received.intent();
         let Received { is_proven, ids, body, run, .. } = received;

@@ -58,6 +58,12 @@ impl Ledger {
         self.accounts.get(&source).map(|account| &account.series)
     }
 
+    /// Returns the last message of each series, except for broadcasts.
+    pub(super) fn received(&self) -> impl Iterator<Item = (Source, Position)> {
+        let all = self.accounts.iter().filter(|(source, _)| !matches!(source.to, Audience::All(_)));
+        all.flat_map(|(&source, account)| account.series.all().map(move |series| (source, series.received())))
+    }
+
     /// Returns the topic of the inbox by which it receives a source with these encoded parents.
     pub(super) fn subscribed(&self, source: Source, parents: &[u8]) -> TopicKey {
         subscribed(&self.topics, source, parents)

@@ -30,6 +30,8 @@ use self::reads::Unreported;
 
 /// Number of bytes that a message or request counts besides its body.
 const ITEM_OVERHEAD: usize = 64;
+/// Maximum number of series whose last number is kept without an inbox.
+const UNSUBSCRIBED_MAX: usize = 16_384;
 
 /// All inboxes of this member.
 #[derive(Default)]
@@ -41,6 +43,9 @@ pub(crate) struct Inboxes {
     buffer: Vec<u64>,
     /// For each sender, over all inboxes and topics: it may have one window for many of them.
     unreported: BTreeMap<MemberId, Unreported>,
+    /// The last number of each source and epoch that has had no inbox since. A sender may not notice that a subscription
+    /// was replaced.
+    unsubscribed: BTreeMap<(Source, u64), u64>,
     /// Cached until an inbox opens or closes, because any member can request them at any rate.
     encoded_groups: Option<Bytes>,
 }
@@ -135,6 +140,9 @@ impl Inboxes {
     pub(crate) fn close(&mut self, id: u64) -> (Vec<TopicId>, Usage) {
         let Some(inbox) = self.all.remove(&id) else { return (Vec::new(), Usage::default()) };
         self.encoded_groups = None;
+        for (source, last) in inbox.messages.ledger.received() {
+            self.on_unsubscribed(source, last);
+        }
         for topic in &inbox.topics {
             let Some(inboxes) = self.by_topic.get_mut(&topic.raw()) else { continue };
             inboxes.retain(|&other| other != id);
@@ -143,6 +151,15 @@ impl Inboxes {
             }
         }
         (inbox.topics, inbox.options.usage())
+    }
+
+    /// Records the last message of a source that no inbox waits for, so that a later inbox does not count it as lost.
+    pub(crate) fn on_unsubscribed(&mut self, source: Source, last: Position) {
+        if self.unsubscribed.len() >= UNSUBSCRIBED_MAX {
+            self.unsubscribed.clear();
+        }
+        let known = self.unsubscribed.entry((source, last.process.epoch())).or_default();
+        *known = last.number.max(*known);
     }
 
     pub(crate) fn encoded_groups(&mut self) -> Bytes {
@@ -221,7 +238,7 @@ impl Inboxes {
     }
 
     /// Opens a series at the first message that was sent to this member. An inbox without the series starts at the
-    /// position of the others.
+    /// position of the others, including closed ones.
     pub(crate) fn start_series(
         &mut self,
         now: Instant,
@@ -231,6 +248,9 @@ impl Inboxes {
         first: Position,
     ) {
         let mut start = first.back(1);
+        if let Some(&last) = self.unsubscribed.get(&(source, first.process.epoch())) {
+            start.number = start.number.max(last);
+        }
         for inbox in inboxes.iter().filter_map(|inbox| self.all.get(inbox)) {
             if let Some(series) = inbox.messages.ledger.series(source).and_then(|all| all.of(first.process)) {
                 start.number = start.number.max(series.received().number);

@@ -142,8 +142,12 @@ impl Succession {
         &mut self.current
     }
 
+    pub(super) fn all(&self) -> impl Iterator<Item = &Series> {
+        core::iter::once(&self.current).chain(&self.ended)
+    }
+
     pub(super) fn of(&self, process: Process) -> Option<&Series> {
-        core::iter::once(&self.current).chain(&self.ended).find(|series| series.process.is(process))
+        self.all().find(|series| series.process.is(process))
     }
 
     pub(super) fn of_mut(&mut self, process: Process) -> Option<&mut Series> {

@@ -303,15 +303,19 @@ impl Publisher {
         }
         series.receivers = receivers.cloned();
         series.version = version;
-        // Not only the current receivers: a member that is cut off may return in the same epoch.
-        series.firsts.retain(|&member, first| cx.epoch_of(member) == Some(first.epoch));
         let subscribers = receivers.into_iter().flat_map(|to| &to.members).map(|receiver| receiver.id);
         let failed = receivers.into_iter().flat_map(|to| &to.failed).copied();
+        let mut before = core::mem::take(&mut series.firsts);
+        before.retain(|&member, first| cx.epoch_of(member) == Some(first.epoch));
         for member in key.to.into_iter().chain(subscribers).chain(failed.clone()) {
             if let Some(epoch) = cx.epoch_of(member) {
-                series.firsts.entry(member).or_insert(FirstMessage { epoch, number });
+                series
+                    .firsts
+                    .insert(member, before.remove(&member).unwrap_or(FirstMessage { epoch, number }));
             }
         }
+        // A member that is cut off may return in the same epoch. A live one has unsubscribed, and its next subscription starts later.
+        series.firsts.extend(before.into_iter().filter(|&(member, _)| !cx.is_live(member)));
         // They may have failed before the first message of all series.
         for member in failed {
             self.mark_unconfirmed(cx.now, Readers::One(member), RETRY);

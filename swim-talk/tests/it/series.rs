@@ -376,3 +376,22 @@ fn a_handler_that_publishes_on_its_own_topic_neither_loses_jobs_nor_waits_for_th
         assert_eq!(members.cluster.with(members.nodes[0], handle_all), Some((100, 0)), "{options:?}");
     }
 }
+
+#[test]
+fn a_new_subscription_misses_no_message_from_before_it() {
+    for unsubscribed in [0, 1] {
+        let mut members = Members::new(TOPIC, SubscribeOptions::new());
+        members.publish(TOPIC, 3, 8);
+        members.cluster.with(members.nodes[0], |app, now| app.talk.close(now, app.inboxes.pop().unwrap()));
+        members.run(1_000);
+        for _ in 0..unsubscribed {
+            assert_eq!(members.tell(Dest::All, TOPIC, 8), Ok(0));
+        }
+        members.subscribe(0, TOPIC, SubscribeOptions::new());
+        // After a broken connection, the sender repeats its first and last sequence numbers.
+        members.cluster.reset_streams(members.nodes[0]);
+        members.run(3_000);
+        members.publish(TOPIC, 1, 8);
+        assert_eq!(members.read_all(), messages([4 + unsubscribed]));
+    }
+}
