@@ -183,6 +183,11 @@ impl Ledger {
         all.filter(|(source, _, series)| source.to == Audience::Subscribers && series.unread_bytes() > 0)
     }
 
+    #[cfg(test)]
+    pub(super) fn is_at_rest(&self) -> bool {
+        self.backlogs.is_empty() && self.unread().next().is_none()
+    }
+
     /// Returns all sources if there are at most so many, and otherwise those of so many last arrivals.
     pub(super) fn recent_sources(&self, most: u64) -> impl Iterator<Item = Source> {
         let is_short = self.accounts.len() as u64 <= most;

@@ -305,6 +305,13 @@ impl MessageQueue {
         self.items.is_empty() && self.losses.is_empty()
     }
 
+    /// Returns whether it is empty, and all room was returned.
+    #[cfg(test)]
+    pub(super) fn is_at_rest(&self) -> bool {
+        let used = self.used.items + self.used.bytes + self.oversized + self.jobs;
+        self.is_empty() && used == 0 && self.ledger.is_at_rest()
+    }
+
     pub(super) fn first(&self) -> Option<&Incoming> {
         self.items.front().map(|item| &item.message)
     }

@@ -35,7 +35,7 @@ const UNSUBSCRIBED_MAX: usize = 16_384;
 
 /// All inboxes of this member.
 #[derive(Default)]
-#[cfg_attr(test, derive(Clone))]
+#[cfg_attr(test, derive(Clone, Debug))]
 pub(crate) struct Inboxes {
     all: BTreeMap<u64, InboxQueue>,
     by_topic: BTreeMap<TopicKey, Vec<u64>>,
@@ -81,7 +81,7 @@ pub(crate) enum Audience {
 }
 
 /// A received message, for any number of inboxes.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub(crate) struct Incoming {
     pub(crate) source: Source,
     /// With the number 0 if the message is not numbered.
@@ -124,6 +124,14 @@ impl Incoming {
         };
         self.position.number += 1;
         Some(first)
+    }
+}
+
+/// Omits most of the body, because the model hashes this text.
+#[cfg(test)]
+impl core::fmt::Debug for Incoming {
+    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
+        write!(f, "{:?} {:?}", self.position, self.body.first())
     }
 }
 

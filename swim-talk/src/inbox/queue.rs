@@ -317,3 +317,18 @@ impl InboxQueue {
         self.options.batch()
     }
 }
+
+#[cfg(test)]
+impl InboxQueue {
+    pub(crate) fn is_at_rest(&self) -> bool {
+        self.messages.is_at_rest()
+    }
+}
+
+/// Only the messages, because the model that hashes this text has no requests.
+#[cfg(test)]
+impl core::fmt::Debug for InboxQueue {
+    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
+        self.messages.fmt(f)
+    }
+}

@@ -41,6 +41,8 @@ use crate::subscriptions::{Receiver, Receivers};
 use crate::topic::{TopicId, TopicKey};
 
 mod burst;
+#[cfg(test)]
+mod model;
 mod unconfirmed;
 mod windows;
 

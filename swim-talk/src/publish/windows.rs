@@ -60,6 +60,7 @@ impl Peers for Context {
 
 /// The windows of all topics with backpressure.
 #[derive(Default)]
+#[cfg_attr(test, derive(Clone, Debug))]
 pub(crate) struct Windows {
     /// Topics with a message that some subscriber has not read.
     topics: BTreeMap<TopicKey, TopicWindows>,
@@ -70,6 +71,7 @@ pub(crate) struct Windows {
 }
 
 #[derive(Default)]
+#[cfg_attr(test, derive(Clone, Debug))]
 struct TopicWindows {
     /// Numbers of the messages that some subscriber has not read, each with the total number of bytes sent up to it.
     sent: VecDeque<(u64, u64)>,
@@ -78,6 +80,7 @@ struct TopicWindows {
 }
 
 #[derive(Clone, Copy)]
+#[cfg_attr(test, derive(Debug))]
 struct Reader {
     /// Part of [`TopicWindows::total`] that was read.
     read: u64,
@@ -87,12 +90,14 @@ struct Reader {
 }
 
 #[derive(Clone, Copy)]
+#[cfg_attr(test, derive(Debug))]
 enum Window {
     Own(Wait),
     /// That of this parent topic.
     Shared(TopicKey),
 }
 
+#[cfg_attr(test, derive(Clone, Debug))]
 struct SharedWindow {
     /// Sum of the unread bytes of all its topics.
     unread: u64,
@@ -101,6 +106,7 @@ struct SharedWindow {
 
 /// Whether the sender waits for a subscriber.
 #[derive(Clone, Copy, PartialEq, Eq)]
+#[cfg_attr(test, derive(Debug))]
 enum Wait {
     No,
     Since {
