@@ -8,8 +8,10 @@
 //! ```
 //!
 //! Each member keeps the broadcasts of that time in its [`store`]. [`progress`] decides when each is delivered, and when a missing one
-//! is given up. [`sync`] finds and fetches the missing ones. [`numbering`] has the counters of the sender.
+//! is given up, and [`losses`] which inboxes report that. [`sync`] finds and fetches the missing ones.
+//! [`numbering`] has the counters of the sender.
 
+mod losses;
 mod numbering;
 mod progress;
 mod store;
@@ -20,13 +22,14 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 use swim_core::{Instant, MemberId};
 
+use self::losses::{BeforeFirst, Circumstances};
 use self::numbering::Numbering;
 use self::store::{RETENTION, Store, StoreDeadline, Stored};
 use self::sync::SyncState;
 use crate::context::Context;
 use crate::dest::SendError;
 use crate::earlier::names;
-use crate::header::{BroadcastHeader, Intent, Origin, Payload, Received, encode_topics};
+use crate::header::{BroadcastHeader, Intent, Origin, Payload, Received, decode_topics, encode_topics};
 use crate::inbox::{Audience, Incoming, Position, Process, Source};
 use crate::message::{Run, Stamp};
 use crate::schema::SenderSchema;
@@ -168,16 +171,38 @@ impl Broadcasts {
     }
 
     /// Delivers a broadcast, and reports this many before it as lost. This is the only place where broadcasts are given up.
-    fn deliver_to_inboxes(&self, cx: &mut Context, stored: &Stored, lost: u64) {
+    fn deliver_to_inboxes(&mut self, cx: &mut Context, stored: &Stored, lost: u64) {
         let mut inboxes = cx.inboxes.subscribed_to(stored.topics());
-        if stored.expires < self.started + RETENTION {
+        let is_before_start = stored.expires < self.started + RETENTION;
+        if is_before_start {
             inboxes.retain(|&inbox| cx.inboxes.replays(inbox));
         }
         let incoming = incoming(stored);
-        if lost > 0 {
-            cx.inboxes.start_after_loss(cx.now, &inboxes, &incoming, lost);
+        let was_fetched = || self.sync.has_fetched(stored.header.origin);
+        let lost_on_topic =
+            self.store.tally(cx.now, stored, Circumstances { lost, is_before_start }, was_fetched);
+        if lost_on_topic > 0 {
+            // An inbox that has the series sees the gap itself.
+            cx.inboxes.start_after_loss(cx.now, &inboxes, &incoming, lost_on_topic);
         }
         cx.deliver(&inboxes, incoming);
+    }
+
+    /// Reports the lost broadcasts of an origin that no series of an inbox shows.
+    fn report_unexplained(&mut self, cx: &mut Context, origin: Origin) {
+        let Some(unexplained) = self.store.take_unexplained(origin) else { return };
+        let mut after_start = if unexplained.is_after_start { unexplained.count } else { 0 };
+        let before_start = unexplained.count - after_start;
+        if let Some(BeforeFirst { topic, parents, on_topic, on_others }) = unexplained.before_first {
+            for inbox in cx.inboxes.subscribed_to(core::iter::once(topic).chain(decode_topics(&parents))) {
+                cx.report_lost_broadcasts(inbox, origin, Some((topic, &parents)), on_topic);
+            }
+            after_start += on_others;
+        }
+        for inbox in cx.inboxes.ids() {
+            let count = if cx.inboxes.replays(inbox) { after_start + before_start } else { after_start };
+            cx.report_lost_broadcasts(inbox, origin, None, count);
+        }
     }
 
     /// Delivers stored broadcasts to a new inbox, if it has the option [`replay`](crate::SubscribeOptions::replay).
@@ -201,6 +226,7 @@ impl Broadcasts {
         while let Some(deadline) = self.store.take_due(cx.now) {
             match deadline {
                 StoreDeadline::Expired(origin, number) => self.remove(cx, origin, number),
+                StoreDeadline::Unexplained(origin) => self.report_unexplained(cx, origin),
                 StoreDeadline::Missing(origin) => {
                     // Earlier runs that wait for the same broadcasts then go first.
                     self.store.forget_announced_before(origin);

@@ -1,5 +1,6 @@
 //! The broadcasts of the last ten minutes, and the progress of each origin.
 
+use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use core::ops::Range;
@@ -8,6 +9,7 @@ use core::time::Duration;
 use bytes::Bytes;
 use swim_core::Instant;
 
+use super::losses::{Circumstances, EXPLAIN_TIME, Tally, Unexplained};
 use super::progress::{Action, Candidate, GAP_TIMEOUT, Progress};
 use crate::header::{BroadcastHeader, Header, Origin, Payload, decode_topics};
 use crate::topic::TopicKey;
@@ -59,6 +61,7 @@ pub(super) struct Stored {
 /// The state of one origin. It outlasts the stored broadcasts, so that none is delivered twice.
 struct Record {
     progress: Progress,
+    tally: Tally,
     /// Number of the first broadcast that is stored here, or that is missing although others may store it.
     first: u64,
     /// The latest expiry among the delivered broadcasts.
@@ -74,6 +77,8 @@ pub(super) enum StoreDeadline {
     Expired(Origin, u64),
     /// The origin stops waiting for missing broadcasts.
     Missing(Origin),
+    /// The lost broadcasts of the origin are reported without their topics.
+    Unexplained(Origin),
 }
 
 impl Stored {
@@ -108,6 +113,7 @@ impl Store {
         let next = number.saturating_sub(before.into());
         let start = Record {
             progress: Progress::new(next),
+            tally: Tally::default(),
             first: next,
             latest_expiry: Instant::ZERO,
             last_received: now,
@@ -171,7 +177,7 @@ impl Store {
         }
         self.deadlines.iter().find_map(|&(_, deadline)| match deadline {
             StoreDeadline::Expired(origin, number) => Some((origin, number)),
-            StoreDeadline::Missing(_) => None,
+            StoreDeadline::Missing(_) | StoreDeadline::Unexplained(_) => None,
         })
     }
 
@@ -339,6 +345,42 @@ impl Store {
         // The sort is stable, so equal stamps stay ordered by origin and number.
         delivered.sort_by_key(|&(stamp, _)| stamp);
         delivered.into_iter().map(|(_, stored)| stored.clone()).collect()
+    }
+}
+
+/// Losses.
+impl Store {
+    /// Records a delivered broadcast. Returns how many lost ones were on its topic.
+    pub(super) fn tally(
+        &mut self,
+        now: Instant,
+        Stored { header, ids, .. }: &Stored,
+        circumstances: Circumstances,
+        was_fetched: impl FnOnce() -> bool,
+    ) -> u64 {
+        let Some(Record { tally, .. }) = self.origins.get_mut(&header.origin) else {
+            violated!("a delivered broadcast has a record");
+            return 0;
+        };
+        let was_open = tally.is_open();
+        let lost_on_topic = tally.on_delivery(header, ids, circumstances, was_fetched);
+        if tally.is_open() && !was_open {
+            self.deadlines.insert((now + EXPLAIN_TIME, StoreDeadline::Unexplained(header.origin)));
+        }
+        lost_on_topic
+    }
+
+    /// Returns the lost broadcasts of an origin that no later one has explained.
+    pub(super) fn take_unexplained(&mut self, origin: Origin) -> Option<Box<Unexplained>> {
+        let record = self.origins.get_mut(&origin)?;
+        let mut unexplained = record.tally.settle()?;
+        // Half of each limit, because the rest may still be on its way.
+        let fills_share = 2 * record.count >= COUNT_MAX / SHARES || 2 * record.bytes >= BYTES_MAX / SHARES;
+        let is_full = 2 * self.all.len() >= COUNT_MAX || 2 * self.bytes >= BYTES_MAX;
+        if !fills_share && !is_full {
+            unexplained.before_first = None;
+        }
+        Some(unexplained)
     }
 }
 

@@ -46,6 +46,12 @@ pub(super) struct SyncState {
 }
 
 impl SyncState {
+    pub(super) fn has_fetched(&self, origin: Origin) -> bool {
+        self.fetched.contains_key(&origin)
+    }
+}
+
+impl SyncState {
     /// Returns at most `max` entries of a frontier for this round, and advances the pass.
     fn select(&mut self, mut frontier: Vec<(Origin, u64)>, max: usize) -> Vec<(Origin, u64)> {
         if frontier.len() > max {

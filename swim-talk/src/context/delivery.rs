@@ -8,7 +8,7 @@ use bytes::Bytes;
 use swim_core::{Instant, MemberId, RegisterError};
 
 use crate::context::{Context, Discard, Ready};
-use crate::header::{Header, Payload, Received, STORE_TOPIC, SeqNo};
+use crate::header::{Header, Origin, Payload, Received, STORE_TOPIC, SeqNo};
 use crate::inbox::{Audience, Incoming, Position, Process, Source, SubscribeOptions};
 use crate::links::Lane;
 use crate::stats::count;
@@ -158,6 +158,21 @@ impl Context {
             self.push_message(inbox, message.clone());
         }
         self.push_message(last, message);
+    }
+
+    /// Reports broadcasts to an inbox as lost. `topic` is theirs with its encoded parents, if that is known.
+    pub(crate) fn report_lost_broadcasts(
+        &mut self,
+        id: u64,
+        origin: Origin,
+        topic: Option<(TopicKey, &[u8])>,
+        count: u64,
+    ) {
+        if count > 0
+            && self.inboxes.get_mut(id).is_some_and(|inbox| inbox.on_lost_broadcasts(origin, topic, count))
+        {
+            self.ready.push(Ready::Inbox(id));
+        }
     }
 
     fn push_message(&mut self, id: u64, message: Incoming) {

@@ -87,7 +87,7 @@ impl MessageQueue {
         if message.is_numbered() {
             let Arrival { lost, late } = self.ledger.receive(now, &message);
             if lost > 0 {
-                self.discard(&message, lost, Place::Back(self.last_order));
+                self.discard(message.source, &message.parents, lost, Place::Back(self.last_order));
             }
             for _ in 0..late {
                 if message.split_first().is_none() {
@@ -119,11 +119,16 @@ impl MessageQueue {
         true
     }
 
-    /// Reports messages of the source of this one as lost.
+    /// Handles lost messages that no series shows.
+    pub(super) fn on_lost(&mut self, source: Source, parents: &[u8], count: u64) {
+        self.discard(source, parents, count, Place::Back(self.last_order));
+    }
+
+    /// Reports messages as lost. `parents` are the encoded parents of their topic.
     #[cold]
-    fn discard(&mut self, message: &Incoming, count: u64, place: Place) {
-        let subscribed = self.ledger.subscribed(message.source, &message.parents);
-        self.losses.add(message.source, Loss { count, subscribed }, place);
+    fn discard(&mut self, source: Source, parents: &[u8], count: u64, place: Place) {
+        let subscribed = self.ledger.subscribed(source, parents);
+        self.losses.add(source, Loss { count, subscribed }, place);
     }
 
     fn enqueue(&mut self, message: Incoming) {
@@ -153,7 +158,9 @@ impl MessageQueue {
             count(&mut stats.inboxes_full);
             match self.victim_for(&message) {
                 Some(at) => self.evict(at),
-                None => return self.discard(&message, 1, Place::Back(self.last_order)),
+                None => {
+                    return self.discard(message.source, &message.parents, 1, Place::Back(self.last_order));
+                }
             }
         }
         self.enqueue(message);
@@ -236,7 +243,7 @@ impl MessageQueue {
             }
         };
         if let Some(evicted) = self.dequeue(at, false) {
-            self.discard(&evicted, 1, place);
+            self.discard(evicted.source, &evicted.parents, 1, place);
         }
     }
 

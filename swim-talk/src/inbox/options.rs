@@ -21,7 +21,7 @@ pub struct SubscribeOptions {
     pub(super) jobs: Jobs,
     pub(super) is_blocking: bool,
     /// Set for a typed service, which has no use for a message that runs no handler.
-    only_requests: bool,
+    pub(super) only_requests: bool,
 }
 
 /// The messages that an inbox delivers as requests. Each variant includes the one before it.

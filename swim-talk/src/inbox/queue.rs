@@ -9,14 +9,14 @@ use swim_core::{Instant, MemberId};
 
 use super::messages::{MessageQueue, Room};
 use super::options::Jobs;
-use super::{ITEM_OVERHEAD, Incoming, Position, Source, SubscribeOptions};
+use super::{Audience, ITEM_OVERHEAD, Incoming, Position, Source, SubscribeOptions};
 use crate::earlier::names;
-use crate::header::decode_topics;
+use crate::header::{Origin, decode_topics};
 use crate::message::{Delivery, Message, Run};
 use crate::overload::RecentJobs;
 use crate::requests::{PER_MEMBER_MAX, Requests};
 use crate::stats::TalkStats;
-use crate::topic::TopicId;
+use crate::topic::{TopicId, TopicKey};
 
 #[cfg_attr(test, derive(Clone))]
 pub(crate) struct InboxQueue {
@@ -97,6 +97,20 @@ impl InboxQueue {
         last.number > 0
             && self.messages.on_last_seq_no(now, source, last)
             && core::mem::take(&mut self.is_awaited)
+    }
+
+    /// Reports lost broadcasts, under the first topic of the inbox if theirs is unknown. Returns whether to wake the program.
+    pub(crate) fn on_lost_broadcasts(
+        &mut self,
+        origin: Origin,
+        topic: Option<(TopicKey, &[u8])>,
+        count: u64,
+    ) -> bool {
+        let Some(first) = self.topics.first().filter(|_| !self.options.only_requests) else { return false };
+        let (topic, parents) = topic.unwrap_or((first.raw(), &[]));
+        let source = Source { from: origin.member(), topic, to: Audience::All(origin.epoch) };
+        self.messages.on_lost(source, parents, count);
+        core::mem::take(&mut self.is_awaited)
     }
 
     /// Queues a request with a body of this length. Returns whether to wake the program, or `None` if the inbox is

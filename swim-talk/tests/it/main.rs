@@ -16,6 +16,7 @@ mod lifetime;
 mod links;
 mod locks;
 mod long;
+mod lost_broadcasts;
 mod many;
 mod messages;
 mod origins;

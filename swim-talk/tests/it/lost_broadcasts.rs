@@ -1,0 +1,125 @@
+//! Reports of broadcasts that no member stores any more when their subscriber returns.
+
+use sim::{Cluster, NodeId};
+use swim_talk::{Bytes, Delivery, InboxId, SubscribeOptions, TopicId};
+
+use crate::app::{App, Runs, addr, cluster, member, ms, run, run_until_whole};
+
+const BUSY: TopicId = TopicId::new("busy", "raw");
+const QUIET: TopicId = TopicId::new("quiet", "raw");
+const KEYS: TopicId = TopicId::new("keys/", "raw");
+/// Number of broadcasts of one sender that members store.
+const STORED: u64 = 256;
+
+/// The first member broadcasts, and the last one has an inbox for each of the three topics.
+struct Members {
+    cluster: Cluster<App>,
+    sender: NodeId,
+    reader: NodeId,
+    inboxes: [InboxId; 3],
+}
+
+impl Members {
+    /// Starts the reader after the sender has broadcast so often on `BUSY`, and those broadcasts have expired.
+    fn new(expired: u64) -> Self {
+        let (mut cluster, nodes, _) = cluster(3, 2);
+        if expired > 0 {
+            for _ in 0..expired {
+                cluster.with(nodes[0], |app, now| app.talk.broadcast(now, BUSY, Bytes::new()).unwrap());
+            }
+            run(&mut cluster, ms(601_000));
+        }
+        let reader = cluster.add(addr(2), |seed, now| member(2, 1, false, &Runs::default(), seed, now));
+        let open = |app: &mut App, now| {
+            [BUSY, QUIET, KEYS].map(|topic| app.talk.open(now, &[topic], SubscribeOptions::new()).unwrap())
+        };
+        let inboxes = cluster.with(reader, open).unwrap();
+        run(&mut cluster, ms(3_000));
+        Self { cluster, sender: nodes[0], reader, inboxes }
+    }
+
+    fn broadcast(&mut self, topics: impl IntoIterator<Item = TopicId>) {
+        for topic in topics {
+            self.cluster.with(self.sender, |app, now| app.talk.broadcast(now, topic, Bytes::new()).unwrap());
+        }
+        run(&mut self.cluster, ms(1_000));
+    }
+
+    fn broadcast_while_cut_off(&mut self, topics: impl IntoIterator<Item = TopicId>) {
+        self.cluster.network.isolate(self.reader);
+        run(&mut self.cluster, ms(30_000));
+        self.broadcast(topics);
+        run(&mut self.cluster, ms(10_000));
+        self.cluster.network.rejoin(self.reader);
+        run_until_whole(&mut self.cluster, 3);
+        run(&mut self.cluster, ms(20_000));
+    }
+
+    /// Returns the numbers of delivered and of missed broadcasts in each inbox.
+    fn read(&mut self) -> [(u64, u64); 3] {
+        let subscribed = [BUSY, QUIET, KEYS];
+        let read = |app: &mut App, now| {
+            [0, 1, 2].map(|at| {
+                let (mut delivered, mut missed) = (0, 0);
+                while let Some(delivery) = app.talk.next_delivery(now, self.inboxes[at]) {
+                    match delivery {
+                        Delivery::Missed { count, topic, .. } if topic.is_under(subscribed[at]) => {
+                            missed += count;
+                        }
+                        Delivery::Message(_) => delivered += 1,
+                        other => panic!("{other:?}"),
+                    }
+                }
+                (delivered, missed)
+            })
+        };
+        self.cluster.with(self.reader, read).unwrap()
+    }
+}
+
+fn key(number: u64) -> TopicId {
+    TopicId::new(&format!("keys/{number}"), "raw")
+}
+
+#[test]
+fn lost_broadcasts_with_a_topic_for_each_key_are_reported() {
+    let mut members = Members::new(0);
+    members.broadcast([key(0)]);
+    members.broadcast_while_cut_off((1..=300).map(key));
+    assert_eq!(members.read()[2], (1 + STORED, 300 - STORED));
+}
+
+#[test]
+fn a_lost_broadcast_on_a_quiet_topic_is_reported_beside_a_busy_one() {
+    let mut members = Members::new(0);
+    members.broadcast([BUSY]);
+    members.broadcast_while_cut_off([QUIET].into_iter().chain([BUSY; 300]));
+    assert_eq!(members.read()[1], (0, 1));
+}
+
+#[test]
+fn lost_broadcasts_whose_topics_are_known_are_reported_only_there() {
+    let mut members = Members::new(0);
+    members.broadcast([BUSY]);
+    members.broadcast_while_cut_off([[BUSY, key(1)]; 150].concat());
+    assert_eq!(members.read(), [(1 + 128, 22), (0, 0), (128, 22)]);
+}
+
+#[test]
+fn the_lost_start_of_a_senders_first_burst_is_reported() {
+    let mut members = Members::new(0);
+    members.broadcast_while_cut_off([BUSY; 300]);
+    assert_eq!(members.read(), [(STORED, 300 - STORED), (0, 0), (0, 0)]);
+}
+
+#[test]
+fn broadcasts_that_have_expired_before_a_member_started_are_not_reported() {
+    let mut members = Members::new(5);
+    members.broadcast_while_cut_off([BUSY; 3]);
+    assert_eq!(members.read(), [(3, 0), (0, 0), (0, 0)]);
+
+    let mut members = Members::new(5);
+    members.broadcast([BUSY; 300]);
+    run(&mut members.cluster, ms(20_000));
+    assert_eq!(members.read(), [(300, 0), (0, 0), (0, 0)]);
+}
