@@ -225,21 +225,16 @@ impl Messages {
         if body.len() > LONG {
             return tell_long(py, handle, &topic, &body, &to);
         }
-        if let [one] = to.as_slice()
-            && handle.with(|talk, _| talk.is_joining())
-        {
-            // A flush then reports it if no member has that name.
-            handle.tell(Dest::One(id(one)?), &topic, &body).map_err(|error| send_error_to(&error, one))?;
-            return Ok(0);
+        if let [one] = to.as_slice() {
+            let member = id(one)?;
+            let is_subscriber =
+                !handle.with(|talk, _| talk.is_joining()) && receivers(handle, &topic).contains(&member);
+            // By name, because it may have just subscribed, for example to receive a response. And a condition would
+            // count a message as lost that the program sends again after the error.
+            handle.tell(Dest::One(member), &topic, &body).map_err(|error| send_error_to(&error, one))?;
+            return Ok(usize::from(is_subscriber));
         }
-        let count = handle
-            .tell(OwnedDest::Where(among(&to)).dest(), &topic, &body)
-            .map_err(|error| send_error(&error))?;
-        if let ([one], 0) = (to.as_slice(), count) {
-            // It may have just subscribed, for example to receive a response.
-            handle.tell(Dest::One(id(one)?), &topic, &body).map_err(|error| send_error_to(&error, one))?;
-        }
-        Ok(count)
+        handle.tell(OwnedDest::Where(among(&to)).dest(), &topic, &body).map_err(|error| send_error(&error))
     }
 
     fn publish(&self, py: Python<'_>, name: &str, is_json: bool, body: PyBackedBytes) -> PyResult<Awaitable> {
