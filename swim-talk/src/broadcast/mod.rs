@@ -162,11 +162,18 @@ impl Broadcasts {
 
     /// Like [`deliver`](Self::deliver), but those of this origin up to the number `due` do not wait.
     fn deliver_through(&mut self, cx: &mut Context, origin: Origin, due: u64) {
+        // The usual case needs no list.
+        if self.store.is_only_undelivered(origin) {
+            return self.deliver_run(cx, origin, due);
+        }
         for run in self.store.undelivered_runs(origin) {
-            let due = if run == origin { due } else { 0 };
-            while let Some((stored, lost)) = self.store.next(cx.now, run, due) {
-                self.deliver_to_inboxes(cx, &stored, lost);
-            }
+            self.deliver_run(cx, run, if run == origin { due } else { 0 });
+        }
+    }
+
+    fn deliver_run(&mut self, cx: &mut Context, run: Origin, due: u64) {
+        while let Some((stored, lost)) = self.store.next(cx.now, run, due) {
+            self.deliver_to_inboxes(cx, &stored, lost);
         }
     }
 
@@ -186,6 +193,7 @@ impl Broadcasts {
             cx.inboxes.start_after_loss(cx.now, &inboxes, &incoming, lost_on_topic);
         }
         cx.deliver(&inboxes, incoming);
+        cx.inboxes.recycle(inboxes);
     }
 
     /// Reports the lost broadcasts of an origin that no series of an inbox shows.

@@ -291,9 +291,18 @@ impl Store {
         self.undelivered.range(Origin::new(sender, 0)..=Origin::new(sender, u64::MAX)).copied().collect()
     }
 
+    pub(super) fn is_only_undelivered(&self, origin: Origin) -> bool {
+        self.undelivered.len() == 1 && self.undelivered.first() == Some(&origin)
+    }
+
     fn is_behind_earlier_run(&self, now: Instant, origin: Origin) -> bool {
-        self.undelivered.range(earlier_runs(origin)).next().is_some()
-            || self.announced.range(earlier_runs(origin)).any(|(_, announced)| now < announced.until)
+        // Both first checks avoid a search for each broadcast.
+        if !self.is_only_undelivered(origin) && self.undelivered.range(earlier_runs(origin)).next().is_some()
+        {
+            return true;
+        }
+        !self.announced.is_empty()
+            && self.announced.range(earlier_runs(origin)).any(|(_, announced)| now < announced.until)
     }
 
     /// Returns the next broadcast of an origin to deliver, and the number of lost ones before it. Those up to

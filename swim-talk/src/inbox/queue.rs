@@ -275,7 +275,7 @@ impl InboxQueue {
 
     /// Returns position and order of the first request that may become active.
     fn next_request(&mut self, requests: &Requests) -> Option<(usize, u64)> {
-        if !self.can_start() {
+        if self.requests.is_empty() || !self.can_start() {
             return None;
         }
         while self.requests.front().is_some_and(|&(_, request)| !requests.contains(request)) {
