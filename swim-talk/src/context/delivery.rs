@@ -84,7 +84,7 @@ impl Context {
     pub(crate) fn on_tell(&mut self, received: Received) {
         let Some((source, number)) = Source::of(&received) else { return violated!("it is a `Tell`") };
         let topic = source.topic;
-        let inboxes = self.inboxes.receiving(core::iter::once(topic).chain(received.parents()));
+        let (inboxes, bypassed) = self.inboxes.receiving(core::iter::once(topic).chain(received.parents()));
         let position = self.position_of(&received, number);
         let last = Position { number: number.count + received.run.len() as u64, ..position };
         if inboxes.is_empty() {
@@ -109,6 +109,10 @@ impl Context {
         let Received { is_proven, ids, body, run, .. } = received;
         let message =
             Incoming { source, position, intent, is_proven, parents: ids, schema, stamp: None, body, run };
+        for id in bypassed {
+            self.inboxes.bypass(self.now, id, &message);
+            self.report_skipped(id);
+        }
         self.deliver(&inboxes, message);
         self.inboxes.recycle(inboxes);
         // The sender may not know yet that its reader has unsubscribed.
@@ -122,7 +126,7 @@ impl Context {
 
     /// Counts a series from the first message for this member.
     pub(crate) fn on_first_seq_no(&mut self, received: &Received, source: Source, first: SeqNo) {
-        let inboxes = self.inboxes.receiving(core::iter::once(source.topic).chain(received.parents()));
+        let (inboxes, _) = self.inboxes.receiving(core::iter::once(source.topic).chain(received.parents()));
         let position = self.position_of(received, first);
         self.inboxes.start_series(self.now, &inboxes, source, &received.ids, position);
         if let Some(base) = received.base(source.topic, first) {
@@ -184,10 +188,14 @@ impl Context {
         }
         if is_ignored && !is_broadcast {
             self.warn_of_published(id, from);
-            // The program will not read it, and its sender may wait.
-            for (from, topic) in self.inboxes.take_due_reads(id) {
-                self.report_read(from, topic);
-            }
+            self.report_skipped(id);
+        }
+    }
+
+    /// Sends the `Read` messages that are due for messages which the program will not read.
+    fn report_skipped(&mut self, inbox: u64) {
+        for (from, topic) in self.inboxes.take_due_reads(inbox) {
+            self.report_read(from, topic);
         }
     }
 

@@ -96,12 +96,7 @@ impl MessageQueue {
             }
         }
         if self.options.ignores(&message) {
-            if self.has_window(&message) {
-                self.ledger.on_queued(&message);
-                self.ledger.on_dequeued(&message);
-                self.ledger.on_read(message.source);
-            }
-            return;
+            return self.count_as_read(&message);
         }
         if message.count() > 1 && self.accepts_run(&message, requests) {
             return self.enqueue(message);
@@ -110,6 +105,21 @@ impl MessageQueue {
             self.admit(first, requests, stats);
         }
         self.admit(message, requests, stats);
+    }
+
+    /// Handles a message that another inbox receives in place of this one. That one also reports the losses before it.
+    pub(super) fn bypass(&mut self, now: Instant, message: &Incoming) {
+        if message.is_numbered() && self.ledger.receive(now, message).late == 0 {
+            self.count_as_read(message);
+        }
+    }
+
+    fn count_as_read(&mut self, message: &Incoming) {
+        if self.has_window(message) {
+            self.ledger.on_queued(message);
+            self.ledger.on_dequeued(message);
+            self.ledger.on_read(message.source);
+        }
     }
 
     /// Handles the last number that a sender has used. Returns whether it shows a loss.

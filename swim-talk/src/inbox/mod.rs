@@ -228,16 +228,32 @@ impl Inboxes {
     }
 
     /// Like [`subscribed_to`](Self::subscribed_to), for a message that is not a broadcast. It runs as a request at most
-    /// once, and only if no other inbox receives it.
-    pub(crate) fn receiving(&mut self, topics: impl Iterator<Item = TopicKey> + Clone) -> Vec<u64> {
+    /// once, and only if no other inbox receives it. Also returns the services with backpressure that it bypasses.
+    pub(crate) fn receiving(
+        &mut self,
+        topics: impl Iterator<Item = TopicKey> + Clone,
+    ) -> (Vec<u64>, Vec<u64>) {
         let mut inboxes = self.subscribed_to(topics.clone());
+        let mut bypassed = Vec::new();
         if inboxes.len() > 1 {
+            let waits = |id: &u64| {
+                self.all.get(id).is_some_and(|it| it.runs_messages() && it.options.has_backpressure())
+            };
+            bypassed.extend(inboxes.iter().copied().filter(waits));
             inboxes.retain(|id| self.all.get(id).is_some_and(|inbox| !inbox.runs_messages()));
             if inboxes.is_empty() {
                 inboxes.extend(self.serving(topics));
+                bypassed.retain(|id| !inboxes.contains(id));
             }
         }
-        inboxes
+        (inboxes, bypassed)
+    }
+
+    /// Counts a message as read by a service that does not get it. Its sender would otherwise wait for that service.
+    pub(crate) fn bypass(&mut self, now: Instant, id: u64, message: &Incoming) {
+        if let Some(inbox) = self.all.get_mut(&id) {
+            inbox.messages.bypass(now, message);
+        }
     }
 
     pub(crate) fn recycle(&mut self, mut inboxes: Vec<u64>) {

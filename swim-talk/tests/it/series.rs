@@ -395,3 +395,11 @@ fn a_new_subscription_misses_no_message_from_before_it() {
         assert_eq!(members.read_all(), messages([4 + unsubscribed]));
     }
 }
+
+#[test]
+fn publishers_do_not_wait_for_a_service_whose_messages_go_to_a_subscriber() {
+    let mut members = Members::new(TOPIC, waits().tells_as_requests());
+    members.subscribe(0, TOPIC, SubscribeOptions::new().messages_only());
+    members.publish(TOPIC, 30, 100_000);
+    assert_eq!(members.read_all(), messages(1..=30));
+}
