@@ -15,13 +15,18 @@ use crate::header::{Header, Payload, Received};
 const RESERVED: usize = 200;
 
 impl Talk {
-    /// Sends the first and last sequence numbers of as many series to a reader as fit one datagram.
-    pub(super) fn send_farewell(&mut self, reader: MemberId) {
+    /// Sends the first and last sequence numbers of as many series to a reader as fit so many datagrams.
+    pub(super) fn send_farewell(&mut self, reader: MemberId, mut datagrams: usize) {
         let max = usize::from(self.cx.node.config().datagram_limit).saturating_sub(RESERVED);
         let mut datagram = Vec::from(Payload::new(Header::Farewell, Bytes::new()).encode());
         let header_len = datagram.len();
         for [first, last] in self.publisher.seq_nos(&self.cx, reader) {
             let both = postcard::to_allocvec(&(&*first.encode(), &*last.encode())).unwrap_or_default();
+            if datagram.len() + both.len() > max && datagram.len() > header_len && datagrams > 1 {
+                self.cx.node.send_payload(reader, &datagram);
+                datagram.truncate(header_len);
+                datagrams -= 1;
+            }
             if datagram.len() + both.len() <= max {
                 datagram.extend(both);
             }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use sim::fault::{Firewall, Paths};
 use sim::{Cluster, NodeId};
 use swim_core::{ClusterId, Config, Epoch, Instant, Local, Member, Name, Node};
 use swim_talk::{
@@ -402,4 +403,17 @@ fn publishers_do_not_wait_for_a_service_whose_messages_go_to_a_subscriber() {
     members.subscribe(0, TOPIC, SubscribeOptions::new().messages_only());
     members.publish(TOPIC, 30, 100_000);
     assert_eq!(members.read_all(), messages(1..=30));
+}
+
+#[test]
+fn a_leave_that_times_out_reports_the_messages_of_many_topics_as_missed() {
+    let mut members = Members::new(PREFIX, SubscribeOptions::new());
+    let [reader, sender] = [0, SENDER].map(|member| vec![members.nodes[member]]);
+    members.cluster.network.add_rule(Firewall::datagrams_only(Paths::between(&[reader, sender])));
+    for number in 0..100 {
+        assert_eq!(members.tell(Dest::All, TopicId::new(&format!("series/{number}"), "raw"), 8), Ok(1));
+    }
+    members.cluster.with(members.nodes[SENDER], |app, now| app.talk.leave_within(now, ms(2_000)));
+    members.run(10_000);
+    assert_eq!(totals(&members.read_all()), (0, 100));
 }

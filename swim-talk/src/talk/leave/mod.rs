@@ -159,8 +159,10 @@ impl Talk {
         // Any of them may be a forwarder.
         let mut others = self.publisher.readers_behind_forwarders();
         others.remove(&self.cx.id);
+        // A datagram has room for only a few topics. Few readers get more, within the same total.
+        let datagrams = FAREWELLS_TO_MAX / readers.union(&others).count().max(1);
         for &reader in readers.iter().chain(others.difference(&readers)).take(FAREWELLS_TO_MAX) {
-            self.send_farewell(reader);
+            self.send_farewell(reader, datagrams);
         }
     }
 }
