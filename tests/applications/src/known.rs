@@ -2,9 +2,9 @@
 //!
 //! A switch names its trigger as narrowly as the applications can see it. `known/NAME.json` is a plan that shows the fault.
 
-use crate::history::{Call, Inbox, Item, Message, Place, Reply, Write};
+use crate::history::{Call, Inbox, Message, Place, Reply, Write};
 use crate::oracle::{Facts, Law, Subject, Violation};
-use crate::plan::{How, To, is_many};
+use crate::plan::{To, is_many};
 
 /// A known fault.
 pub struct Switch {
@@ -67,20 +67,22 @@ impl Switch {
 /// The first switch that explains a violation counts, so the narrower ones come first.
 pub const SWITCHES: &[Switch] = &[
     Switch {
-        name: "R1",
-        fault: "The messages of a sender that restarts after 25 to 49 days are dropped.",
-        laws: &[Law::Accounted, Law::Lossless],
+        name: "N6",
+        fault: "If a leave times out, broadcasts that have reached no member are not reported as missed.",
+        laws: &[Law::Accounted],
         trigger: Trigger::Message(|facts, _, message| {
-            let millis = u64::from(facts.member(facts.name(message.process)).uptime_days) * 86_400_000;
-            is_rerun(facts, message.process) && millis % (1 << 32) >= 1 << 31 && !message.is_broadcast()
+            let mut leaves =
+                facts.history.flushes.iter().filter(|it| it.is_leave && it.process == message.process);
+            message.is_broadcast() && leaves.any(|leave| matches!(leave.result, Some((_, Err(_)))))
         }),
     },
     Switch {
-        name: "R3",
-        fault: "The order and the stamps of broadcasts do not follow the runs of their sender.",
+        name: "N7",
+        fault: "A broadcast follows one of its sender's next run, if the member learns of it only afterwards.",
         laws: &[Law::Order],
-        trigger: Trigger::Message(|facts, _, message| {
-            message.is_broadcast() && is_rerun(facts, message.process)
+        trigger: Trigger::Message(|facts, inbox, message| {
+            let is_live = inbox.opened < message.began + facts.settle;
+            message.is_broadcast() && is_rerun(facts, message.process) && is_live
         }),
     },
     Switch {
@@ -88,27 +90,6 @@ pub const SWITCHES: &[Switch] = &[
         fault: "A message of a compatible type is unreadable if its sender has left, or is reached through a relay.",
         laws: &[Law::Readable],
         trigger: Trigger::Inbox(|facts, _, _| has_two_versions(facts)),
-    },
-    Switch {
-        name: "L2",
-        fault: "A message for matching or nearest members is not reported as missed if a send queue is full.",
-        laws: &[Law::Accounted],
-        trigger: Trigger::Message(|facts, _, message| {
-            matches!(message.how, Some(How::Tell(Some(To::Matching | To::Nearest))))
-                && facts.history.bytes_sent() > 3e6
-        }),
-    },
-    Switch {
-        name: "L3",
-        fault: "Broadcasts that are no longer retained are not reported as missed.",
-        laws: &[Law::Accounted],
-        trigger: Trigger::Message(|facts, _, message| message.is_broadcast() && !facts.is_retained(message)),
-    },
-    Switch {
-        name: "L5",
-        fault: "A flush succeeds if messages were lost before the join, more than 30 s ago.",
-        laws: &[Law::Accounted],
-        trigger: Trigger::Message(|facts, _, message| message.is_joining && !facts.is_calm()),
     },
     Switch {
         name: "R7",
@@ -124,91 +105,6 @@ pub const SWITCHES: &[Switch] = &[
         }),
     },
     Switch {
-        name: "N2",
-        fault: "A service does not count the jobs that its full inbox has dropped last.",
-        laws: &[Law::Accounted],
-        trigger: Trigger::Inbox(|facts, inbox, _| {
-            let view = facts.process(inbox.process).last_view.as_ref();
-            inbox.service().is_some() && view.is_some_and(|view| view.counters["inboxes_full"] > 0)
-        }),
-    },
-    Switch {
-        name: "N5",
-        fault: "If a leave times out, a message that is partly sent is not reported as missed.",
-        laws: &[Law::Accounted],
-        trigger: Trigger::Message(|facts, inbox, message| {
-            !facts.stays(message.process)
-                && facts.plan.kb_per_second > 0
-                && inbox.options().topic.ends_with('/')
-        }),
-    },
-    Switch {
-        name: "R6",
-        fault: "An inbox forgets the losses of a sender's run before the last but one.",
-        laws: &[Law::Accounted],
-        trigger: Trigger::Message(|facts, inbox, message| {
-            let is_busy = inbox.subscription().is_none_or(|it| it.busy_ms + it.read_ms > 0);
-            is_busy && !message.is_broadcast() && facts.runs_of(facts.name(message.process)).count() >= 3
-        }),
-    },
-    Switch {
-        name: "N3",
-        fault: "With `coalesce` and backpressure, the publisher skips a subscriber that reads at once.",
-        laws: &[Law::Lossless],
-        trigger: Trigger::Inbox(|_, inbox, _| {
-            inbox.subscription().is_some_and(|it| it.coalesce && it.inbox.waits())
-        }),
-    },
-    Switch {
-        name: "N4",
-        fault: "Publishers wait for a service with backpressure that gets none of their messages, and then skip its member.",
-        laws: &[Law::Lossless],
-        trigger: Trigger::Inbox(|facts, inbox, _| {
-            let mut others = facts
-                .history
-                .inboxes
-                .iter()
-                .filter(|it| it.process == inbox.process && !std::ptr::eq(*it, inbox));
-            others.any(|other| other.service().is_some() && other.options().waits())
-        }),
-    },
-    Switch {
-        name: "L14",
-        fault: "A leave fails for the broadcasts that a new member fetches.",
-        laws: &[Law::Flushed],
-        trigger: Trigger::Process(|facts, _, _| facts.history.messages.iter().any(Message::is_broadcast)),
-    },
-    Switch {
-        name: "L15",
-        fault: "With `coalesce`, a message to one member and a published one can overtake each other.",
-        laws: &[Law::Order],
-        trigger: Trigger::Message(|_, inbox, message| {
-            inbox.subscription().is_some_and(|it| it.coalesce) && matches!(message.how, Some(How::Tell(_)))
-        }),
-    },
-    Switch {
-        name: "L8",
-        fault: "Messages to one member do not wait for its inbox with backpressure, which drops them.",
-        laws: &[Law::Lossless],
-        trigger: Trigger::Message(|_, inbox, message| {
-            inbox.options().waits() && matches!(&message.how, Some(How::Tell(to)) if *to != Some(To::All))
-        }),
-    },
-    Switch {
-        name: "R2",
-        fault: "A restarted publisher does not wait for a subscriber that has the messages of its last run unread.",
-        laws: &[Law::Lossless],
-        trigger: Trigger::Message(|facts, inbox, message| {
-            inbox.options().waits() && is_rerun(facts, message.process)
-        }),
-    },
-    Switch {
-        name: "L7",
-        fault: "A long message is evicted by the next one, before an idle reader can wake.",
-        laws: &[Law::Lossless],
-        trigger: Trigger::Message(|_, inbox, message| !inbox.options().waits() && message.bytes > 4_000_000),
-    },
-    Switch {
         name: "B2",
         fault: "Streamed responses fill the send queue, and displace messages.",
         laws: &[Law::Lossless],
@@ -216,19 +112,6 @@ pub const SWITCHES: &[Switch] = &[
             let mut inboxes = facts.history.inboxes.iter().filter(|inbox| inbox.process == process);
             inboxes
                 .any(|inbox| inbox.service().is_some_and(|it| it.streams() && it.parts * it.bytes > 500_000))
-        }),
-    },
-    Switch {
-        name: "N1",
-        fault: "A new inbox counts messages as missed that a closed one has read.",
-        laws: &[Law::TrueMissed],
-        trigger: Trigger::Inbox(|facts, inbox, _| {
-            let read = |other: &Inbox| other.items.iter().any(|(_, item)| matches!(item, Item::Message(..)));
-            facts
-                .history
-                .inboxes
-                .iter()
-                .any(|it| it.process == inbox.process && it.closed.is_some() && read(it))
         }),
     },
     Switch {

@@ -189,7 +189,10 @@ impl Reading<'_> {
             let is_by_topic =
                 coalesces || !facts.is_connected(message.process, self.inbox.process) || self.has_twin();
             // Manual: "Broadcasts and calls are not ordered relative to `tell` and `publish`."
-            let series = (message.is_broadcast(), is_by_topic.then_some(&message.topic));
+            // Manual: "`publish` and a `tell` to selected members can overtake each other on one topic, with `coalesce`"
+            let is_selected =
+                coalesces && matches!(&message.how, Some(How::Tell(to)) if *to != Some(To::All));
+            let series = (message.is_broadcast(), is_selected, is_by_topic.then_some(&message.topic));
             let Some((earlier, earlier_stamp)) = last.insert(series, (number, stamp)) else { continue };
             // Two tasks have no order while both wait.
             let is_overtaken = number < earlier
