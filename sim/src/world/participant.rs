@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use swim_core::{
-    Config, ConfigError, Epoch, Instant, Keyring, KeyringError, Membership, Node, SetRegisters, State,
-    StreamId, Transmit,
+    Config, ConfigError, Instant, Keyring, KeyringError, Membership, Node, SetRegisters, State, StreamId,
+    Transmit,
 };
 use swim_talk::Talk;
 
@@ -34,9 +34,6 @@ pub(crate) trait Participant: HasNode + Sized + 'static {
 
     /// Returns the machine of a node that has just started.
     fn around(node: Node, programs: &ProgramConfig, now: Instant) -> Self;
-
-    /// Returns the epoch of the next machine after `runs` others; `None` if it is a time.
-    fn epoch(runs: u64) -> Option<Epoch>;
 
     /// Returns the member, for commands.
     fn member(&mut self) -> &mut Self::Member;
@@ -72,10 +69,6 @@ impl Participant for Node {
 
     fn around(node: Node, _: &ProgramConfig, _: Instant) -> Self {
         node
-    }
-
-    fn epoch(_: u64) -> Option<Epoch> {
-        None
     }
 
     fn member(&mut self) -> &mut Self {
@@ -124,11 +117,6 @@ impl Participant for Program {
 
     fn around(node: Node, programs: &ProgramConfig, now: Instant) -> Self {
         Self::of(node, programs, now)
-    }
-
-    /// Epochs of programs count from 1.
-    fn epoch(runs: u64) -> Option<Epoch> {
-        Epoch::new(runs + 1)
     }
 
     fn member(&mut self) -> &mut Talk {

@@ -146,8 +146,8 @@ impl DerefMut for Nodes {
     }
 }
 
-/// The epoch of a node that starts at time zero: a day in 2023, in milliseconds, as an adapter would choose it.
-pub(crate) const FIRST_EPOCH: u64 = 1_700_000_000_000;
+/// The epoch of a node that starts at time zero: 1 January 2026 in milliseconds since 1970, as an adapter would choose it.
+const FIRST_EPOCH: u64 = 1_767_225_600_000;
 const DAY_MS: u64 = 86_400_000;
 
 /// IP address of the nodes that share one, and their first port.
@@ -302,11 +302,8 @@ impl Population {
     /// Returns the next start of a node, whose epoch is higher than the present one, even if that began just now.
     fn next_epoch<M: Participant>(&self, cluster: &Cluster<M>, node: NodeId) -> Local {
         let mut local = self.local(node.0 as usize, cluster.now());
-        // An attacker with a stolen identity continues the epochs of its member, so they have to be times.
-        if let Some(epoch) = M::epoch(cluster.machines().slot(node).starts).filter(|_| !self.has_identities) {
-            local.epoch = epoch;
-        } else if let Some(last) = cluster.machines().get(node).map(|machine| machine.node().local().epoch())
-        {
+        let present = cluster.machines().get(node).map(|machine| machine.node().local().epoch());
+        if let Some(last) = present.max(self.programs.runs.last_epoch(local.name.id())) {
             let next = Epoch::new(last.get() + 1).expect("before the year 10889");
             local.epoch = local.epoch.max(next);
         }

@@ -8,17 +8,17 @@ mod locks;
 mod messages;
 mod stores;
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
 use swim_core::{
-    Addr, Event, Instant, Machine, MemberId, Name, Node, State, StreamId, StreamInput, Transmit,
+    Addr, Epoch, Event, Instant, Machine, Member, MemberId, Name, Node, State, StreamId, StreamInput,
+    Transmit,
 };
 use swim_talk::{Bytes, Message, StoreConfig, SubscribeOptions, Talk, TalkConfig, TopicId};
 
-use super::population::FIRST_EPOCH;
 use crate::laws::HasNode;
 use crate::laws::messages::{MemberRun, Note};
 pub(crate) use calls::CallSpec;
@@ -71,10 +71,40 @@ const JOBS: u8 = 12;
 /// Numbers of the members of a run by id.
 pub(crate) type Members = Rc<BTreeMap<MemberId, u32>>;
 
+/// The epoch with which each run of each member has started, in ascending order. Clones share their state.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Runs(Rc<RefCell<BTreeMap<MemberId, Vec<Epoch>>>>);
+
+impl Runs {
+    /// Records the start of a process.
+    fn start(&self, member: &Member<'_>) {
+        let mut all = self.0.borrow_mut();
+        let epochs = all.entry(member.name().id()).or_default();
+        // A copy of a member can start in the same millisecond as that member.
+        if epochs.last() < Some(&member.epoch()) {
+            epochs.push(member.epoch());
+        }
+    }
+
+    /// Returns the epoch with which the latest run of a member has started.
+    pub(crate) fn last_epoch(&self, id: MemberId) -> Option<Epoch> {
+        self.0.borrow().get(&id)?.last().copied()
+    }
+
+    /// Returns the number of the run to which a member's epoch belongs, also if that run has raised its epoch.
+    fn number(&self, member: &Member<'_>) -> u32 {
+        let all = self.0.borrow();
+        let epochs = all.get(&member.name().id()).map_or(&[][..], Vec::as_slice);
+        let started = epochs.partition_point(|&epoch| epoch <= member.epoch());
+        u32::try_from(started.saturating_sub(1)).unwrap_or(u32::MAX)
+    }
+}
+
 /// Common settings of the programs of a cluster.
 #[derive(Debug, Default)]
 pub(crate) struct ProgramConfig {
     pub(crate) members: Members,
+    pub(crate) runs: Runs,
     /// Rules of the inboxes for published messages, which the members use in turn.
     pub(crate) inboxes: Vec<Reader>,
     /// Maximum number of receivers without relays, if it differs from the default.
@@ -157,6 +187,7 @@ pub struct Program {
     pub(crate) talk: Talk,
     run: MemberRun,
     members: Members,
+    runs: Runs,
     /// Maximum number of receivers without relays.
     max_direct: usize,
     inboxes: Inboxes,
@@ -205,7 +236,8 @@ impl Program {
     /// Returns the program of a node that has just started.
     pub(crate) fn of(node: Node, programs: &ProgramConfig, now: Instant) -> Self {
         let member = programs.members.get(&node.local().name().id()).copied().unwrap_or(u32::MAX);
-        let run = MemberRun { member, run: run_of(node.local().epoch().get()) };
+        programs.runs.start(&node.local());
+        let run = MemberRun { member, run: programs.runs.number(&node.local()) };
         let (mut config, max_direct) = (TalkConfig::default(), programs.max_direct());
         config.max_direct = max_direct;
         let index = member as usize % programs.inboxes.len().max(1);
@@ -222,6 +254,7 @@ impl Program {
             talk,
             run,
             members: Rc::clone(&programs.members),
+            runs: programs.runs.clone(),
             max_direct,
             inboxes: Inboxes::new(reader, published, others, jobs),
             sendings: Vec::new(),
@@ -264,7 +297,7 @@ impl Program {
     pub(crate) fn view_of(&self, name: &Name) -> Option<(MemberRun, State)> {
         let member = *self.members.get(&name.id())?;
         Some(match self.talk.node().member_by_id(name.id()) {
-            Some(known) => (MemberRun { member, run: run_of(known.epoch().get()) }, known.state()),
+            Some(known) => (MemberRun { member, run: self.runs.number(&known) }, known.state()),
             None => (MemberRun { member, run: 0 }, State::Dead),
         })
     }
@@ -391,16 +424,6 @@ impl Program {
             .map(|(id, _)| *id)
             .expect("a member of the plan")
     }
-}
-
-/// Milliseconds per run where epochs are times, so that the numbers of runs are small.
-const MILLIS_OF_A_RUN: u64 = 100;
-
-/// Returns the run of a member in this epoch. Epochs either count from 1 or are times.
-fn run_of(epoch: u64) -> u32 {
-    let run =
-        epoch.checked_sub(FIRST_EPOCH).map_or(epoch.saturating_sub(1), |millis| millis / MILLIS_OF_A_RUN);
-    u32::try_from(run).unwrap_or(u32::MAX)
 }
 
 /// Bits of the number of a message and of the sender's run, in the first word of the body. The sender has the other bits.

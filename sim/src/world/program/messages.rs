@@ -8,7 +8,7 @@ use swim_core::{Instant, JoinStatus, Member, State};
 use swim_talk::{Bytes, Delivery, Dest, InboxId, Message, SendError, SubscribeOptions, WhenFull};
 
 use super::lifetime::EarlyMessage;
-use super::{ANY, EVENTS, PUBLISHED, Program, TOLD, TOPICS, UNCOUNTED, body, origin, run_of};
+use super::{ANY, EVENTS, PUBLISHED, Program, TOLD, TOPICS, UNCOUNTED, body, origin};
 use crate::laws::messages::{MemberRun, Note, Rules};
 
 /// Minimum interval between two messages.
@@ -208,7 +208,7 @@ impl Program {
 
     fn run_of_member(&self, member: u32) -> Option<MemberRun> {
         let known = self.talk.node().member_by_id(self.id_of(member))?;
-        Some(MemberRun { member, run: run_of(known.epoch().get()) })
+        Some(MemberRun { member, run: self.runs.number(&known) })
     }
 
     /// Returns the members that a message on this topic would reach now.
@@ -216,10 +216,7 @@ impl Program {
         let subscribers = self.talk.subscribers(now, TOPICS[usize::from(topic)]);
         let known = subscribers.into_iter().filter_map(|id| self.talk.node().member_by_id(id)).filter(filter);
         let run = |known: Member<'_>| {
-            Some(MemberRun {
-                member: *self.members.get(&known.name().id())?,
-                run: run_of(known.epoch().get()),
-            })
+            Some(MemberRun { member: *self.members.get(&known.name().id())?, run: self.runs.number(&known) })
         };
         known.filter_map(run).collect()
     }
