@@ -13,7 +13,7 @@ use std::fmt::Write as _;
 pub use crate::laws::messages::{Asked, Done, Ended, Exemption, Judgements, MemberRun, Note, Rules};
 pub use crate::play::scenario::Outcome;
 use crate::play::scenario::{Scenario, Size, Time};
-use crate::search::swarm::WATCHED;
+use crate::search::swarm::{WATCHED, draw_uptime};
 pub use crate::world::program::Program;
 use crate::world::program::{PUBLISHED, Reader};
 use crate::{NodeId, Rng, Seed};
@@ -77,9 +77,10 @@ pub fn text(seed: u64) -> String {
     let latency = if is_large && rng.chance(0.4) { Time(rng.scaled(1..=100)) } else { Time(1) };
     let loss = if rng.chance(0.3) { rng.number(1..=10) } else { 0 };
     let watches = if rng.chance(WATCHED) { ", watches" } else { "" };
+    let uptime = draw_uptime(seed).map(|uptime| format!(", {uptime}")).unwrap_or_default();
     format!(
         "# seed {seed}: {members} members that exchange messages\n\n\
-         cluster {members}{sealed} with seed {seed}{settings}{watches}, links {latency} loss {loss} %\nrun 10 s\n{lines}expect recovery\n"
+         cluster {members}{sealed} with seed {seed}{settings}{watches}{uptime}, links {latency} loss {loss} %\nrun 10 s\n{lines}expect recovery\n"
     )
 }
 

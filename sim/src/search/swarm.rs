@@ -19,6 +19,12 @@ const SWITCHES_CHILD: u64 = 23;
 const DETECTION_CHILD: u64 = 40;
 /// The same for reports of packet loss.
 const LOSS_CHILD: u64 = 44;
+/// The same for the uptime of the first processes.
+const UPTIME_CHILD: u64 = 47;
+/// Share of the runs whose first processes are old.
+const WITH_UPTIME: f64 = 0.3;
+/// Their uptime. The low 32 bits of an epoch wrap every 49.7 days.
+const UPTIME_DAYS: RangeInclusive<u64> = 7..=400;
 /// Duration of the faults, in milliseconds.
 const CHAOS_MS: RangeInclusive<u64> = 10_000..=90_000;
 /// Longer duration in a share of the runs, which is larger for small clusters, because their runs are cheap.
@@ -110,6 +116,12 @@ pub fn text(seed: u64, class: Option<Class>) -> String {
     chaos(seed, nodes, rng, &switches)
 }
 
+/// Draws the setting `uptime` for some seeds. A restart then raises an epoch by weeks or months.
+pub(crate) fn draw_uptime(seed: u64) -> Option<String> {
+    let mut rng = Rng::new(Seed::from(seed).child(UPTIME_CHILD));
+    rng.chance(WITH_UPTIME).then(|| format!("uptime {} days", rng.number(UPTIME_DAYS)))
+}
+
 fn chaos(seed: u64, count: u32, rng: &mut Rng, switches: &[&str]) -> String {
     let suites = rng.chance(0.5).then(|| draw_suites(rng));
     let forgets_soon = rng.chance(0.05);
@@ -146,6 +158,7 @@ fn chaos(seed: u64, count: u32, rng: &mut Rng, switches: &[&str]) -> String {
     if has_watches && Rng::new(Seed::from(seed).child(LOSS_CHILD)).chance(0.5) {
         settings.push("loss_reports".into());
     }
+    settings.extend(draw_uptime(seed));
     settings.extend(draw_addresses(rng));
     let tweaks = if rng.chance(0.3) { rng.index(3) + 1 } else { 0 };
     let tweaks = (0..tweaks).map(|_| draw_setting(rng, count)).collect::<Vec<_>>();
@@ -209,6 +222,7 @@ fn insider(seed: u64, count: u32, rng: &mut Rng, switches: &[&str]) -> String {
     let (shortest, longest) = (rng.number(0..=5), rng.number(5..=20));
     let mut settings = vec![format!("seed {seed}"), format!("links {shortest} ms to {longest} ms")];
     settings.extend(rng.chance(WATCHED).then(|| "watches".into()));
+    settings.extend(draw_uptime(seed));
     settings.extend(draw_addresses(rng));
     let tweaks = if rng.chance(0.3) { rng.index(3) + 1 } else { 0 };
     settings.extend(

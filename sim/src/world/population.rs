@@ -180,6 +180,8 @@ pub(crate) struct Population {
     pub(crate) has_loss_reports: bool,
     /// Whether the date of each third node is a day ahead, and that of another third a day behind.
     pub(crate) has_wrong_dates: bool,
+    /// Time for which a process has already run when it starts. Only its epoch shows that, so its date is behind by as much.
+    pub(crate) uptime: Duration,
     /// Switches that are on in the nodes.
     pub(crate) switches: Vec<String>,
     /// Number of zones; 0 if nodes have none.
@@ -214,6 +216,7 @@ impl Population {
             has_watches: false,
             has_loss_reports: false,
             has_wrong_dates: false,
+            uptime: Duration::ZERO,
             switches: Vec::new(),
             zones: 0,
             programs: Rc::default(),
@@ -318,11 +321,12 @@ impl Population {
             2 if self.has_wrong_dates => FIRST_EPOCH - DAY_MS,
             _ => FIRST_EPOCH,
         };
+        let uptime = u64::try_from(self.uptime.as_millis()).expect("at most ten years");
         Local {
             cluster: self.cluster,
             name: self.name_of(u32::try_from(number).expect("fewer than 2^32 nodes")),
             addr: self.addr(number),
-            epoch: Epoch::new(first + millis).expect("before the year 10889"),
+            epoch: Epoch::new(first + millis - uptime).expect("before the year 10889"),
         }
     }
 

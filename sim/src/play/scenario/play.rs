@@ -429,6 +429,7 @@ impl<M: Participant> Stage<M> {
             idle_timeout,
             proxied,
             wrong_dates,
+            uptime,
             ..
         } = settings.setup.clone();
         let population = |name| Population {
@@ -445,6 +446,7 @@ impl<M: Participant> Stage<M> {
             has_watches: watches,
             has_loss_reports: loss_reports,
             has_wrong_dates: wrong_dates,
+            uptime,
             ..population("n")
         };
         let mut world = World::new(seed, CHANCE, ours, settings.reader(), watchers);
@@ -485,6 +487,8 @@ impl<M: Participant> Stage<M> {
         // Nodes of the other cluster join one of ours by mistake.
         self.foreigners.seeds = seeds[..1].to_vec();
         self.add(nodes - late, false);
+        // All later processes are new.
+        self.world.population.uptime = Duration::ZERO;
         for _ in 0..late {
             let node = self.world.population.reserve(&mut self.world.cluster);
             self.ours.0.insert(node);

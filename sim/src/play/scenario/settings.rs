@@ -63,6 +63,8 @@ pub(super) struct Setup {
     pub(super) proxied: NodeSet,
     /// Whether the dates of members are wrong by a day.
     pub(super) wrong_dates: bool,
+    /// Time for which the processes that the command `cluster` starts have run before the scenario.
+    pub(super) uptime: Duration,
     /// How links behave until a fault changes them.
     pub(super) links: Option<Link>,
 }
@@ -92,6 +94,7 @@ enum Setting {
     IdleTimeout,
     Proxied,
     WrongDates,
+    Uptime,
 }
 
 const SETTINGS: &[(&str, Setting)] = &[
@@ -135,6 +138,7 @@ const SETTINGS: &[(&str, Setting)] = &[
     ("idle_timeout", Setting::IdleTimeout),
     ("proxied", Setting::Proxied),
     ("wrong_dates", Setting::WrongDates),
+    ("uptime", Setting::Uptime),
 ];
 
 /// Settings that seeds draw, with two ranges: for the whole cluster, where no value may violate a law by itself, and for a
@@ -227,6 +231,7 @@ impl Settings {
                 Setting::IdleTimeout => setup.idle_timeout = Some(words.period()?),
                 Setting::Proxied => read_nodes(words, &mut setup.proxied)?,
                 Setting::WrongDates => setup.wrong_dates = true,
+                Setting::Uptime => setup.uptime = words.duration()?,
                 Setting::Links => setup.links = Some(words.link()?),
             }
             if !words.eat(",") {
