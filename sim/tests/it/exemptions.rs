@@ -1,5 +1,8 @@
 //! The laws of messages judge again after each fault, and beside it where it has no effect.
 
+use std::fs;
+
+use sim::messages::Exemption;
 use sim::scenario::{Outcome, Scenario};
 
 const SEED: u64 = 1;
@@ -83,12 +86,89 @@ fn a_process_need_not_deliver_a_broadcast_from_before_its_start() {
     assert_eq!(violated(text), None);
 }
 
-/// A thief has claimed a later epoch of a member, which raises its epoch to refute that.
-///
-/// Few seeds lead to that. `sim sweep --class b --json` finds another one, with `raised-epoch` in its line.
+#[test]
+fn each_exemption_quotes_the_manual() {
+    for exemption in Exemption::ALL {
+        let path = format!("{}/../docs/{}", env!("CARGO_MANIFEST_DIR"), exemption.page());
+        let page = fs::read_to_string(&path).expect("a page of the manual");
+        let page = page.split_whitespace().collect::<Vec<_>>().join(" ");
+        assert!(page.contains(exemption.quote()), "{path} lacks the quote of {}", exemption.name());
+    }
+}
+
+#[test]
+fn a_publisher_that_restarts_after_a_month_is_heard() {
+    let text = "cluster 2 with uptime 30 days\nrun 5 s\npublish n1\nrun 1 s\nrestart n1\nrun 1 s\npublish n1\nflush n1\nrun 2 s";
+    assert_eq!(violated(text), None);
+}
+
+/// Returns the law that a known issue violates, and a scenario in which it does so for some seed.
+fn reproduction(issue: Exemption, seed: u64) -> (&'static str, String) {
+    let (law, text) = match issue {
+        // A thief claims a later epoch of a member, which raises its epoch to refute that. Few seeds lead to that.
+        // `sim sweep --class b --json` finds another one, with `raised-epoch` in its line.
+        Exemption::RaisedEpoch => return ("count", sim::thefts::text(RAISING_SEED + seed)),
+        Exemption::CrossedClose => (
+            "flush",
+            "cluster 2 with links 100 ms\nrun 10 s\ntell n0 -> n1 1\nrun 60.65 s\ntell n0 -> n1 1\nflush n0\nrun 5 s",
+        ),
+        Exemption::OvertakenRelay => (
+            "wait",
+            "cluster 3 with inbox waits\nrun 10 s\nlink n2 -> n1 400 ms\nlink n0 -> n1 loss 100 %\n\
+             tell n0 -> everyone 1000 of 8 B every 100 ms\nrun 8 s\nlink n0 -> n1 1 ms\nrun 90 s",
+        ),
+        Exemption::LostForward => (
+            "count",
+            "cluster 4 with max_direct 2\nrun 10 s\npublish n2\nrun 1 s\nrestart n3\npublish n2\nflush n2\nfinish n2\n\
+             expect recovery",
+        ),
+        Exemption::ReplacedLinks => (
+            "wait",
+            "cluster 3 with inbox waits\nrun 10 s\nisolate n2 for 40 s\nrun 39 s\nlink n0 -> n1 loss 20 %\n\
+             tell n0 -> everyone 300 of 8 B every 50 ms\nrun 20 s",
+        ),
+        Exemption::InheritedBacklog => (
+            "wait",
+            "cluster 2 with inbox waits\nrun 10 s\nread slowly n0 every 50 ms for 2 min\npublish n1 300 of 10 KB\nrun 9 s\n\
+             restart n1\nrun 4 s\npublish n1 300 of 10 KB\nrun 1 min",
+        ),
+        Exemption::ForgottenRun => {
+            let job = "launch n1\npublish n1 20\nfinish n1\nrun 10 s\n".repeat(3);
+            let start = "cluster 2 with latecomers 1, inbox small\nrun 10 s\nread slowly n0 nothing for 40 s";
+            return ("count", format!("{start}\n{job}run 20 s"));
+        }
+        Exemption::DroppedFarewell => (
+            "count",
+            "cluster 2\nrun 10 s\nthrottle 32 KB for 5 s\ntell n1 -> n0 1 of 1 MB\nlinks loss 60 %\nfinish n1 within 500 ms\n\
+             run 10 s\nexpect recovery",
+        ),
+        Exemption::StalledHandshake => (
+            "wait",
+            "cluster 2 with inbox waits\nrun 10 s\nlinks 100 ms\npublish n1\npublish n0 10 of 60 KB\nrun 550 ms\n\
+             blackhole n1\nrun 20 s\npublish n0\nrun 5 s",
+        ),
+        _ => panic!("the known issue {} needs a scenario here", issue.name()),
+    };
+    (law, text.into())
+}
+
+/// First seed of class `b` in which a reader counts messages again after a raised epoch.
+const RAISING_SEED: u64 = 71;
+
 #[depth::large_test]
-fn a_reader_may_count_the_messages_from_before_a_raised_epoch_again() {
-    let seed = 71;
-    let outcome = crate::scenarios::run(seed, &sim::thefts::text(seed), Vec::new());
-    assert!(outcome.judgements.to_string().contains("raised-epoch"), "{}", outcome.judgements);
+fn each_known_issue_still_violates_its_law() {
+    for &issue in Exemption::ALL.iter().filter(|exemption| exemption.is_known_issue()) {
+        let violates = |seed| {
+            let (law, text) = reproduction(issue, seed);
+            let scenario = Scenario::parse("test", &text, None).expect("a valid scenario");
+            let outcome = scenario.run(scenario.seed().unwrap_or(seed), Vec::new(), Vec::new(), &mut |_| {});
+            assert_eq!(outcome.explanation, None, "seed {seed}:\n{text}");
+            outcome.judgements.needed(law, issue) > 0
+        };
+        assert!(
+            (0..20).any(violates),
+            "{} is fixed: remove the exemption, and its entry in Known issues",
+            issue.name()
+        );
+    }
 }

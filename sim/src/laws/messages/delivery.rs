@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use swim_core::Instant;
 
-use super::{Exemption, MemberRun, MessageStep, Note, Parties, Rules, Topic};
+use super::{DISCONNECTS, Done, Exemption, MemberRun, MessageStep, Note, Parties, Rules, Topic};
 
 /// Position of a message or a write among those of its sender: the run of the sender, and the number there.
 type Position = (u32, u64);
@@ -34,13 +34,15 @@ struct Series {
 /// A message that was sent and not read yet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Expected {
-    position: Position,
+    pub(super) position: Position,
     /// The sender has addressed it to this run of the reader, and was not told that its delivery is uncertain.
     is_certain: bool,
     /// Reason why it need neither arrive nor be reported as missed.
     exemption: Option<Exemption>,
-    is_forwarded: bool,
-    at: Instant,
+    pub(super) is_forwarded: bool,
+    /// It was sent while messages of an earlier run of the sender were unread.
+    has_backlog: bool,
+    pub(super) at: Instant,
 }
 
 /// Messages that are missing between two that were read, or after the last one.
@@ -77,18 +79,19 @@ impl Ledger {
     }
 
     /// Records the end of a process. Messages to it may still reach its next run. `excuse` returns why a reader need not know
-    /// what it has missed of the member's last messages.
-    pub(super) fn end(&mut self, member: u32, excuse: impl Fn(u32) -> Option<Exemption>) {
+    /// that it has missed one of the process's messages.
+    pub(super) fn end(&mut self, ended: MemberRun, excuse: impl Fn(u32, &Expected) -> Option<Exemption>) {
+        let MemberRun { member, run } = ended;
         for ((reader, from, _), series) in &mut self.series {
-            let exemption = if *reader == member {
-                Some(Exemption::ReceiverGone)
-            } else if *from == member {
-                excuse(*reader)
-            } else {
+            if *reader != member && *from != member {
                 continue;
-            };
-            for message in &mut series.expected {
-                message.exemption = message.exemption.or(exemption);
+            }
+            for message in series.expected.iter_mut().filter(|message| message.exemption.is_none()) {
+                if *reader == member {
+                    message.exemption = Some(Exemption::ReceiverGone);
+                } else if message.position.0 == run {
+                    message.exemption = excuse(*reader, message);
+                }
             }
             if *from == member {
                 series.sent = 0;
@@ -137,11 +140,14 @@ impl Ledger {
                     if is_for_all || to.iter().any(|known| known.member == member) {
                         let series = self.series.entry((member, by.member, topic)).or_default();
                         series.sent += 1;
+                        series.excuse_forgotten_runs(by.run);
+                        let has_backlog = series.expected.front().is_some_and(|it| it.position.0 < by.run);
                         series.expected.push_back(Expected {
                             position: (by.run, number),
                             is_certain,
                             exemption: None,
                             is_forwarded: to.len() > max_direct,
+                            has_backlog,
                             at: now,
                         });
                     }
@@ -187,7 +193,11 @@ impl Series {
     fn read(&mut self, (from, topic): (u32, Topic), position: Position) -> Gap {
         let before = self.expected.partition_point(|message| message.position < position);
         let missed = self.missed_among(before);
-        let messages = self.expected.drain(..before).collect();
+        let mut messages: Vec<_> = self.expected.drain(..before).collect();
+        // A later message of the same process has arrived, so its end explains no gap.
+        for message in messages.iter_mut().filter(|message| message.position.0 == position.0) {
+            message.exemption.take_if(|it| *it != Exemption::ReceiverGone && *it != Exemption::ForgottenRun);
+        }
         let is_expected = self.expected.front().is_some_and(|message| message.position == position);
         let next = if is_expected { self.expected.pop_front() } else { None };
         let between = [self.last_read, Some(position)];
@@ -200,6 +210,16 @@ impl Series {
         let before_raise = self.before_raise();
         self.raised.take_if(|(at, _)| next.is_some_and(|message| message.at > *at));
         Gap { from, topic, messages, next, missed, read_before, before_raise, rules: self.rules, between }
+    }
+
+    /// Excuses the unread messages of all runs but the last one, before the first message of this run is added.
+    fn excuse_forgotten_runs(&mut self, run: u32) {
+        let Some(previous) = self.expected.back().map(|it| it.position.0).filter(|&last| last < run) else {
+            return;
+        };
+        for message in self.expected.iter_mut().filter(|message| message.position.0 < previous) {
+            message.exemption.get_or_insert(Exemption::ForgottenRun);
+        }
     }
 
     fn before_raise(&self) -> u64 {
@@ -298,30 +318,66 @@ pub(super) fn count(step: &MessageStep<'_>) -> Result<(), String> {
 /// Longest time that a sender waits for a reader.
 const SENDER_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// A reader with backpressure misses nothing while its connections hold and it never pauses for 10 s. Remembers the end of
-/// each reader's last longer pause.
-pub(super) fn wait(paused: &mut BTreeMap<MemberRun, Instant>, step: &MessageStep<'_>) -> Result<(), String> {
-    if let Note::Pauses { until } = *step.note
-        && until.since(step.now) >= SENDER_TIMEOUT
-    {
-        paused.insert(step.by, until);
+#[derive(Default)]
+pub(super) struct Backpressure {
+    /// End of each reader's last pause for which no sender waits.
+    paused: BTreeMap<MemberRun, Instant>,
+    failed_leaves: BTreeSet<MemberRun>,
+}
+
+/// A reader with backpressure misses nothing while its connections hold and it never pauses for 10 s.
+pub(super) fn wait(memory: &mut Backpressure, step: &MessageStep<'_>) -> Result<(), String> {
+    match *step.note {
+        Note::Pauses { until } if until.since(step.now) >= SENDER_TIMEOUT => {
+            memory.paused.insert(step.by, until);
+        }
+        Note::Left(Done { error: Some(_), .. }) => drop(memory.failed_leaves.insert(step.by)),
+        _ => {}
     }
     for gap in step.gaps.iter().filter(|gap| gap.rules == Some(Rules::Waits)) {
+        let path = Parties::Path { from: gap.from, to: step.by.member };
         for message in gap.with_next().filter(|message| message.is_certain) {
-            let exemption = if message.exemption.is_some() {
+            let sender = MemberRun { member: gap.from, run: message.position.0 };
+            let is_about_count =
+                matches!(message.exemption, Some(Exemption::ForgottenRun | Exemption::DroppedFarewell));
+            let exemption = if message.exemption.is_some() && !is_about_count {
                 message.exemption
-            } else if paused.get(&step.by) >= Some(&message.at) {
+            } else if memory.paused.get(&step.by) >= Some(&message.at) {
                 Some(Exemption::LongPause)
+            } else if memory.failed_leaves.contains(&sender) {
+                Some(Exemption::FailedLeave)
+            } else if message.has_backlog
+                && step.fault_among(&[Exemption::SlowReader], path, message.at).is_some()
+            {
+                Some(Exemption::InheritedBacklog)
+            } else if step.views.had_relay(gap.from, step.by.member, message.at) {
+                step.loss_at_relay(message.at)
             } else if message.is_forwarded {
                 step.fault(Parties::Around(step.by.member), message.at)
             } else {
-                step.fault(Parties::Path { from: gap.from, to: step.by.member }, message.at)
+                loss_on_connection(step, path, message.at)
             };
             let has_arrived = gap.next.as_ref() == Some(message);
             step.demand(has_arrived, exemption, || format!("applies backpressure, and {gap}"))?;
         }
     }
     Ok(())
+}
+
+/// Returns why a message that was sent at `at` directly to its receiver may be lost.
+fn loss_on_connection(step: &MessageStep<'_>, path: Parties, at: Instant) -> Option<Exemption> {
+    let has_applied = |fault| step.fault_among(&[fault], path, at).is_some();
+    let disconnect = step.fault_among(DISCONNECTS, path, at);
+    // A handshake that stalls times out, unless another connection is opened first, as happens under packet loss.
+    let is_handshake = match disconnect {
+        Some(disconnect) => disconnect == Exemption::NoConnection,
+        None => has_applied(Exemption::Loss),
+    };
+    if is_handshake && has_applied(Exemption::BlackHole) {
+        Some(Exemption::StalledHandshake)
+    } else {
+        disconnect
+    }
 }
 
 /// Time for which members store broadcasts for those that are partitioned.
@@ -361,7 +417,13 @@ pub(super) fn broadcast(broadcasts: &mut Broadcasts, step: &MessageStep<'_>) -> 
                 let reported = broadcasts.missed.get(&(by, sender.member)).copied().unwrap_or(0);
                 let mut missing = 0;
                 for (number, &at) in sent.iter().filter(|(_, at)| **at > started) {
-                    let exemption = if !step.running.contains(&sender) {
+                    let is_held = || {
+                        let mut holders = step.running.iter().filter(|&&holder| step.stays(holder));
+                        holders.any(|&holder| {
+                            broadcasts.received.get(&(holder, sender)).is_some_and(|it| it.contains(number))
+                        })
+                    };
+                    let exemption = if step.was_in_flight(sender, by.member, at) && !is_held() {
                         Some(Exemption::SenderGone)
                     } else if now.since(at) >= STORED_FOR {
                         Some(Exemption::Old)

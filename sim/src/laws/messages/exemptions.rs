@@ -3,12 +3,20 @@
 //! An exemption has a cause and an end, and covers only the members that its cause can affect. It follows from the faults
 //! of the scenario and from what members have done or know, never from the text of an error. [`laws`](super::laws) lists the
 //! exemptions that each law accepts, and `sim list --exemptions` prints both.
+//!
+//! Each exemption quotes the manual. One that quotes "Known issues" stands for a bug, and has a test in
+//! `tests/it/exemptions.rs` that fails once the bug is fixed.
 
 use std::time::Duration;
 
 /// Declares the exemptions, each with its name and its description.
 macro_rules! exemptions {
-    ($($variant:ident = $name:literal { cause: $cause:literal, end: $end:literal, reason: $reason:literal, })+) => {
+    ($($variant:ident = $name:literal {
+        cause: $cause:literal,
+        end: $end:literal,
+        reason: $reason:literal,
+        manual: $page:literal, $quote:literal,
+    })+) => {
         /// A reason for which a law of messages demands nothing. If several apply, the first one is counted.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
         #[non_exhaustive]
@@ -35,6 +43,22 @@ macro_rules! exemptions {
                     $(Self::$variant => concat!($cause, " ", $end, " ", $reason),)+
                 }
             }
+
+            /// Returns the page of the manual on which it rests, such as `messaging.md`.
+            #[must_use]
+            pub fn page(self) -> &'static str {
+                match self {
+                    $(Self::$variant => $page,)+
+                }
+            }
+
+            /// Returns the words on that page, in Markdown. A `|` separates the cells of a table.
+            #[must_use]
+            pub fn quote(self) -> &'static str {
+                match self {
+                    $(Self::$variant => $quote,)+
+                }
+            }
         }
     };
 }
@@ -44,176 +68,277 @@ exemptions! {
         cause: "A thief has the files of a member. No law of messages is checked then, and those of identities apply instead.",
         end: "It ends with `expect progress`, which a scenario has after the ban.",
         reason: "A thief may send messages in any name.",
+        manual: "calls.md", "Any member with the cluster key can forge the `from()` of a request or message.",
     }
     Interference = "interference" {
         cause: "The scenario has an attacker, another cluster or a copy of a member, bans a member, or changes keys or settings.",
         end: "A ban ends with a new identity. No command removes the other causes, so they last.",
         reason: "The guarantees are for members that can talk to each other under their own names.",
+        manual: "members.md", "`member` takes the cluster name, a unique member name and the shared key.",
     }
     Cut = "cut" {
         cause: "A partition or a firewall separates a member from others.",
         end: "It ends 10 s after the repair.",
         reason: "Of all messages, only broadcasts outlast a long partition.",
+        manual: "messaging.md", "a long partition | only broadcasts survive",
     }
     Crash = "crash" {
-        cause: "A member crashes, or starts again after a crash.",
-        end: "It ends 10 s later.",
+        cause: "A member has crashed, and another one still considers that process alive.",
+        end: "It ends when they have learned of the crash, and at the latest 10 s after the crash or the next start.",
         reason: "Connections end with the process, and the others need time to detect that.",
+        manual: "calls.md", "When a worker crashes, jobs that are running or in transit fail with `Lost`.",
     }
     Move = "move" {
         cause: "A member gets another address.",
         end: "It ends 10 s after the member has noticed that.",
         reason: "Others dial the old address until they learn the new one.",
+        manual: "messaging.md", "a connection stalls, as after an address change | it is replaced after 1.25 s",
     }
     BlackHole = "black-hole" {
         cause: "The open connections of a member stop delivering, without an error.",
         end: "It ends 10 s later.",
         reason: "A connection is replaced only after it has delivered nothing for a while.",
+        manual: "messaging.md", "a connection stalls, as after an address change | it is replaced after 1.25 s",
     }
     BrokenStreams = "broken-streams" {
         cause: "Connections are reset, or stall.",
         end: "It ends 10 s after the last reset or stall.",
         reason: "A connection that is reset loses what is in flight.",
+        manual: "calls.md", "`Lost` | the member or connection failed after the request was sent",
     }
     SlowHost = "slow-host" {
         cause: "The host of a member is paused or slow, or has a wrong clock.",
         end: "It ends 10 s after the host has recovered.",
         reason: "A member that does not run meets no deadline.",
+        manual: "calls.md", "A handler that blocks its thread for over a second can make its member miss pings and become suspect.",
     }
     Leave = "leave" {
         cause: "A member leaves.",
         end: "It ends with the process of that member.",
         reason: "A member that leaves rejects requests, and is owed nothing.",
+        manual: "members.md", "After this step, messages, broadcasts and writes fail with `Leaving`, and new calls may get no response.",
     }
     SlowReader = "slow-reader" {
         cause: "The receiving program reads slowly.",
         end: "It ends when the program reads at once again.",
         reason: "The program sees a message later than it arrives, and backpressure delays the sender.",
+        manual: "members.md", "the receiver has acknowledged it, even if it is still unread",
     }
     FullInbox = "full-inbox" {
         cause: "An inbox of the receiver has dropped a message.",
         end: "It covers only messages that were sent before that.",
         reason: "A message counts as arrived whether or not the program reads it.",
+        manual: "messaging.md", "A full inbox drops its oldest messages.",
     }
     SlowLink = "slow-link" {
         cause: "The bandwidth of the links is limited.",
         end: "It ends 10 s after the limit.",
         reason: "The time of a message depends on the bytes before it.",
+        manual: "calls.md", "`TimedOut` | no response arrived in time",
     }
     SpeedChange = "speed-change" {
         cause: "The bandwidth of the links changes.",
         end: "It covers only the messages that are under way then.",
         reason: "The law derives its bound from the speed of the link.",
+        manual: "messaging.md", "Subscriptions and calls take turns on a connection",
     }
     FullQueue = "full-queue" {
         cause: "A member sends more than 4 MB at once, which fills a send queue.",
         end: "It ends when a link of 4 MB/s has carried them.",
         reason: "A full send queue rejects calls, and drops messages.",
+        manual: "messaging.md", "`tell` returns `Full`; subscribers get `Missed`; responses wait",
     }
     Loss = "loss" {
         cause: "Links lose, delay or damage packets.",
         end: "It ends 10 s after the repair.",
         reason: "Retransmissions have no time limit, and members may suspect each other.",
+        manual: "calls.md", "`TimedOut` | no response arrived in time",
     }
     DeadLink = "dead-link" {
         cause: "A black hole, a move or a partition may have left a dead connection that is not closed yet.",
         end: "It ends after 75 s, when idle connections have closed.",
         reason: "The first message on such a connection waits for its replacement, and its losses are known only when it closes.",
+        manual: "messaging.md", "a connection stalls, as after an address change | it is replaced after 1.25 s",
     }
     Relay = "relay" {
         cause: "Two members could not connect, so their messages may travel through a third member.",
-        end: "It ends when they have dialled each other again: for `done` with the relay itself, and otherwise 75 s after the fault.",
+        end: "It ends when they have dialled each other again: for `done` and `sequence` with the relay itself, and otherwise 75 s after the fault.",
         reason: "The relay confirms a message in place of its receiver.",
+        manual: "members.md", "through a relay or to over 64 receivers | the forwarding member has acknowledged it",
     }
     WrongView = "wrong-view" {
         cause: "A member does not know yet that another one has started, returned or ended.",
         end: "It ends 3 s after the member has learned that; `expect recovery` demands that all do.",
         reason: "Members send to those that they consider alive, and subscriptions take a second to spread.",
+        manual: "messaging.md", "A message can be lost silently just after subscribing, or while the subscriber is declared dead.",
     }
     DeclaredDead = "declared-dead" {
         cause: "The sender has declared the receiver dead, or a fault has kept the two from meeting.",
         end: "It covers only what was sent before the sender considered the receiver alive again.",
         reason: "A flush waits for live members, and reports a loss with a failed member for 30 s.",
+        manual: "members.md", "Lost broadcasts, and messages to a dead member, are reported only for 30 s.",
     }
     SenderGone = "sender-gone" {
         cause: "The process of the sender has ended.",
-        end: "It covers only what that process has sent.",
+        end: "It covers only what was in flight: what no flush has confirmed of its last 10 s, and what a fault has delayed.",
         reason: "The last messages of a sender that crashes may reach no member.",
+        manual: "messaging.md", "the sender crashes | its last messages may reach nobody",
     }
     ReceiverGone = "receiver-gone" {
         cause: "The receiver is down, leaves, or has restarted.",
         end: "It covers only what was sent to that process.",
         reason: "An inbox ends with its process.",
+        manual: "members.md", "A receiver that has left causes no error.",
     }
     LostFarewell = "lost-farewell" {
-        cause: "The sender has left during a fault between it and the receiver.",
+        cause: "The sender has left while a fault other than packet loss separated it from the receiver.",
         end: "It covers only what that process has sent.",
         reason: "The count of the last messages travels in datagrams, which the fault may drop.",
+        manual: "members.md", "Otherwise they log what was lost, and reachable subscribers get `Missed`.",
     }
     Forwarded = "forwarded" {
         cause: "A message has more than `max_direct` receivers, so other members forward it.",
         end: "It covers only that message.",
         reason: "It takes another route, the forwarder confirms it, and `Missed` counts from the first message that arrives.",
+        manual: "messaging.md", "Messages to more than 64 members are an exception, because other members forward them.",
     }
     Coalescing = "coalescing" {
         cause: "The inbox keeps only the latest message of each sender.",
         end: "It covers only the messages to that inbox.",
         reason: "A message takes the place of the one that it replaces, which is not reported as missed.",
+        manual: "messaging.md", "With `SubscribeOptions::coalesce`, a message takes the place of an unread one from the same sender and topic.",
     }
     LongPause = "long-pause" {
         cause: "A reader with backpressure reads nothing for 10 s.",
         end: "It covers only what was sent before it reads again.",
         reason: "A publisher waits for 10 s.",
+        manual: "messaging.md", "once, while the connection lasts and the subscriber never pauses for 10 s",
     }
     ShortTimeout = "short-timeout" {
         cause: "The timeout of a call or a flush is shorter than the time that the law allows.",
         end: "It covers only that call or flush.",
         reason: "The program has chosen to give up earlier.",
+        manual: "calls.md", "`timeout` | limits the whole call",
     }
     BusyHandlers = "busy-handlers" {
         cause: "Members have few handlers, and some of them work on other requests.",
         end: "It ends with the last of these requests.",
         reason: "The law `free` limits the wait for a handler instead.",
+        manual: "calls.md", "A call to `Dest::Any` waits at its caller until a member has a free handler.",
     }
     Reported = "reported" {
         cause: "An earlier flush of the sender has failed.",
         end: "It covers only what was sent before that failure.",
         reason: "A flush reports each loss once.",
+        manual: "members.md", "A flush fails once for messages that were lost since the previous flush",
     }
     Old = "old" {
         cause: "A broadcast or a write of key-values is older than the time for which members answer for it.",
         end: "It covers only that broadcast or write.",
         reason: "A flush covers lost broadcasts for 30 s and writes for a minute, and broadcasts are kept for ten minutes.",
+        manual: "members.md", "Lost broadcasts, and messages to a dead member, are reported only for 30 s.",
     }
     StoreLimit = "store-limit" {
         cause: "A copy of key-values may exceed a limit of its holder.",
         end: "It covers only that copy, and the writes before it is accepted again.",
         reason: "Such a copy is refused, or ends early if its owner is gone.",
+        manual: "state.md", "A copy beyond a limit is refused with a warning.",
     }
     Overwritten = "overwritten" {
         cause: "Another member writes to the same state channel.",
         end: "It covers only the writes that the other one may replace.",
         reason: "A write that has lost against another one is never read.",
+        manual: "state.md", "Of two concurrent writes, the later timestamp wins.",
     }
     Alone = "alone" {
         cause: "The member is the first one, or all its peers have left. For a flush, they may also have exited.",
         end: "It covers only what the member has sent or written without a peer that stays.",
         reason: "No member is there to receive it.",
+        manual: "members.md", "`Last` | Every peer has left, was seen to exit, or was banned or dismissed.",
     }
     NoPeer = "no-peer" {
         cause: "The member has declared all its peers dead, apart from those that have left.",
         end: "It ends when one of them is back.",
         reason: "They may be running, so a flush fails for each write and broadcast that none of them is known to have.",
+        manual: "members.md", "`flush` and `leave` fail immediately for any write or broadcast that no peer is known to have.",
     }
     RaisedEpoch = "raised-epoch" {
         cause: "A running sender has raised its epoch, to refute a claim about a later start.",
         end: "It covers only the messages before that, and ends when a later one is read.",
         reason: "A reader takes that for a restart, and may count those messages as missed although it has read them.",
+        manual: "known-issues.md", "`Missed` can be too high once after a running sender has raised its epoch",
     }
     CrossedClose = "crossed-close" {
         cause: "A peer has closed an idle connection while the member was writing to it.",
         end: "It covers only that member's flush, until the connection has closed.",
         reason: "The peer cannot send a receipt after its FIN, so the sender reports the message as unconfirmed.",
+        manual: "known-issues.md", "A flush can fail although the message has arrived, if its receiver closes an idle connection at the same moment.",
+    }
+    BrokenConnection = "broken-connection" {
+        cause: "The network has broken a connection between two running members.",
+        end: "It covers only what was sent before its ends have noticed that.",
+        reason: "Nothing is sent again on the next connection.",
+        manual: "messaging.md", "a connection is reset, as by a firewall that has forgotten it | messages in flight are lost",
+    }
+    FalseDeath = "false-death" {
+        cause: "One of two running members has declared the other one dead.",
+        end: "It covers only what was sent before it considers that member alive again.",
+        reason: "A member closes its connections to a dead one.",
+        manual: "messaging.md", "A message can be lost silently just after subscribing, or while the subscriber is declared dead.",
+    }
+    OvertakenRelay = "overtaken-relay" {
+        cause: "The sender has had a relay to the receiver.",
+        end: "It covers only what was sent before it gave up that relay.",
+        reason: "A direct message does not wait for the relayed ones before it.",
+        manual: "known-issues.md", "When a sender switches from a relay back to a direct connection, a direct message can overtake relayed ones.",
+    }
+    LostForward = "lost-forward" {
+        cause: "The sender has left after a fault that may have lost a message at its forwarder.",
+        end: "It covers only that message.",
+        reason: "The sender leaves before it repeats the last sequence number through other forwarders.",
+        manual: "known-issues.md", "A subscriber gets no `Missed` for a message that is lost with its forwarder, if the sender leaves right afterwards.",
+    }
+    NoConnection = "no-connection" {
+        cause: "Three dials to a running member have failed in a row, or a handshake has had no response for 10 s.",
+        end: "It covers only what was sent until a second after that.",
+        reason: "The sender gives up on its queue, and waits a second before it dials again.",
+        manual: "messaging.md", "no connection can be opened for 10 s | another member *relays* the messages, or they count as `Missed`",
+    }
+    FailedLeave = "failed-leave" {
+        cause: "The leave of the sender has reported that not everything has arrived.",
+        end: "It covers only what that process has sent.",
+        reason: "A leave has a deadline.",
+        manual: "members.md", "The member flushes for up to 8 s, but gives up after 4 s without progress.",
+    }
+    ReplacedLinks = "replaced-links" {
+        cause: "The sender or the receiver has learned that a member, possibly a third one, has declared it dead.",
+        end: "It covers only what was sent until 5 s after that, when the old connections have closed.",
+        reason: "That member replaces all its connections, and the new ones overtake what is still on the old ones.",
+        manual: "known-issues.md", "A member that learns that it was declared dead replaces all its connections, also to members that never believed that.",
+    }
+    InheritedBacklog = "inherited-backlog" {
+        cause: "A slow reader with backpressure has unread messages of the sender's previous process.",
+        end: "It covers only what the next process sends before they are read.",
+        reason: "The new process starts with a full window, although the inbox still holds those messages.",
+        manual: "known-issues.md", "A publisher that restarts does not wait for a subscriber that still has unread messages of its previous process.",
+    }
+    ForgottenRun = "forgotten-run" {
+        cause: "The sender has restarted twice, and the reader has read nothing of it meanwhile.",
+        end: "It covers only the unread messages from before the first of those restarts.",
+        reason: "An inbox keeps the count of only one earlier process.",
+        manual: "known-issues.md", "`Missed` is too low if a sender restarts twice while a full inbox drops its messages.",
+    }
+    DroppedFarewell = "dropped-farewell" {
+        cause: "A datagram from the sender to the receiver was lost while the sender was leaving.",
+        end: "It covers only the count of what that process has sent.",
+        reason: "That count travels in datagrams, which are not acknowledged.",
+        manual: "known-issues.md", "A subscriber gets no `Missed` for the last messages of a leaving sender if the datagrams with their count are lost.",
+    }
+    StalledHandshake = "stalled-handshake" {
+        cause: "Connections stop delivering, and a handshake times out or is prolonged by packet loss.",
+        end: "It covers only what was sent until 10 s after that.",
+        reason: "Only a connection that both ends have opened is replaced without loss.",
+        manual: "known-issues.md", "A connection that stalls before both ends have completed its handshake is not replaced without loss.",
     }
 }
 
@@ -223,6 +348,12 @@ pub(super) const RECOVERY: Duration = Duration::from_secs(10);
 const LINK_RENEWAL: Duration = Duration::from_secs(75);
 
 impl Exemption {
+    /// Whether it stands for a bug in swim, and is to be removed with that bug.
+    #[must_use]
+    pub fn is_known_issue(self) -> bool {
+        self.page() == "known-issues.md"
+    }
+
     /// Returns the time for which it outlasts its cause.
     pub(super) fn aftermath(self) -> Duration {
         match self {
@@ -235,6 +366,9 @@ impl Exemption {
             | Self::SlowLink
             | Self::Loss => RECOVERY,
             Self::DeadLink | Self::Relay => LINK_RENEWAL,
+            Self::NoConnection => Duration::from_secs(1),
+            // A member tests an old connection for a second, and its peer uses that connection until the FIN arrives.
+            Self::ReplacedLinks => Duration::from_secs(5),
             _ => Duration::ZERO,
         }
     }

@@ -13,6 +13,8 @@ use super::Exemption;
 pub(crate) enum Scope {
     All,
     Member(u32),
+    /// Two members, in both directions.
+    Pair(u32, u32),
 }
 
 /// The members on which a demand of a law depends.
@@ -70,11 +72,12 @@ impl FaultLog {
         self.0.borrow_mut().speed_changes.push(at);
     }
 
-    /// Returns the time from which no exemption of the log applies; `None` while a cause has no end.
+    /// Returns the time from which no exemption of the log applies; `None` while a cause has no end. It leaves out false
+    /// deaths, which end when the members agree.
     pub(crate) fn clear_at(&self) -> Option<Instant> {
         let mut latest = Instant::ZERO;
         for (&(exemption, _), span) in &self.0.borrow().spans {
-            if span.open > 0 {
+            if span.open > 0 && exemption != Exemption::FalseDeath {
                 return None;
             }
             latest = latest.max(span.until + exemption.aftermath());
@@ -94,6 +97,9 @@ impl FaultLog {
                 (Scope::All, _) | (_, Parties::Around(_)) => true,
                 (Scope::Member(member), Parties::Path { from, to }) => {
                     member == to || member == from && !exemption.is_of_receiver()
+                }
+                (Scope::Pair(a, b), Parties::Path { from, to }) => {
+                    (a, b) == (from, to) || (b, a) == (from, to)
                 }
             };
             let has_applied = span.open > 0 || since <= span.until + exemption.aftermath();

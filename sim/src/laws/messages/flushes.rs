@@ -108,11 +108,13 @@ impl Owed {
 
     /// Records that an item has arrived, and with it the earlier ones of the kind that it `replaces`.
     fn arrive(&mut self, path: (MemberRun, MemberRun), number: u64, replaces: Option<Kind>) {
-        let Some(debts) = self.all.get_mut(&path) else { return };
         let first = if replaces.is_some() { 0 } else { number };
-        for (_, debt) in debts.range_mut(first..=number) {
-            if replaces.is_none_or(|kind| kind == debt.item.kind) {
-                debt.progress = Progress::Arrived;
+        // A message to a process can reach its successor.
+        for (_, debts) in self.all.range_mut((path.0, MemberRun { run: 0, ..path.1 })..=path) {
+            for (_, debt) in debts.range_mut(first..=number) {
+                if replaces.is_none_or(|kind| kind == debt.item.kind) {
+                    debt.progress = Progress::Arrived;
+                }
             }
         }
     }
@@ -158,7 +160,11 @@ impl Debt {
                 was_dead || !was_known && step.fault_among(FAULTS, Parties::Around(from), joined).is_some()
             }
         };
-        if !step.stays(reader) {
+        // A message to a process that has crashed has arrived, or is reported.
+        let is_owed = matches!(kind, Kind::Message(_))
+            && !step.leavers.contains(&reader)
+            && step.now.since(at) < RECENT_LOSS;
+        if !step.stays(reader) && !is_owed {
             Some(Exemption::ReceiverGone)
         } else if is_unreachable {
             Some(Exemption::DeclaredDead)
@@ -197,7 +203,7 @@ pub(super) fn done(owed: &mut Owed, step: &MessageStep<'_>) -> Result<(), String
         Note::Stored { number } => owed.add_for_all(step, number, Kind::Write),
         Note::Read { from, topic, number, rules: Rules::Coalesces } => {
             // It has replaced the earlier messages of its topic, so they have arrived, too.
-            if let Some(debts) = owed.all.get_mut(&(from, by)) {
+            for (_, debts) in owed.all.range_mut((from, MemberRun { run: 0, ..by })..=(from, by)) {
                 debts.retain(|&other, debt| other >= number || debt.item.kind != Kind::Message(topic));
             }
             owed.arrive((from, by), number, None);
@@ -221,7 +227,12 @@ pub(super) fn done(owed: &mut Owed, step: &MessageStep<'_>) -> Result<(), String
         Note::Settled if step.stays(by) => {
             for (&(from, _), debts) in owed.all.iter_mut().filter(|((_, reader), _)| *reader == by) {
                 for (number, debt) in debts.iter().filter(|(_, debt)| debt.progress == Progress::Confirmed) {
-                    step.demand(false, step.fault(Parties::Around(by.member), debt.item.at), || {
+                    let exemption = if step.views.had_relay(from.member, by.member, debt.item.at) {
+                        step.loss_at_relay(debt.item.at)
+                    } else {
+                        step.fault(Parties::Around(by.member), debt.item.at)
+                    };
+                    step.demand(false, exemption, || {
                         format!("lacks message {number} of {from}, which has found that all has arrived")
                     })?;
                 }

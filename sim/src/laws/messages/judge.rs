@@ -5,15 +5,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
-use swim_core::{Fact, Incarnation, Instant};
+use swim_core::{Fact, Incarnation, Instant, State};
 use swim_talk::StoreConfig;
 
+use super::connections::Connections;
 use super::crossings::Crossings;
-use super::delivery::{Gap, Ledger};
+use super::delivery::{Expected, Gap, Ledger};
+use super::links::REACH;
 use super::tally::Tally;
 use super::views::{Views, run_of};
 use super::{
-    Done, Exemption, FAULTS, FaultLog, Judgements, LINGERING, MemberRun, MessageLaw, Note, NoteReader,
+    DISCONNECTS, Done, Exemption, FaultLog, Judgements, LINGERING, MemberRun, MessageLaw, Note, NoteReader,
     Parties, Scope, laws,
 };
 use crate::{Broken, Call, Checker, NodeId, Notice, Program, Step};
@@ -33,6 +35,8 @@ pub(super) struct MessageStep<'a> {
     pub(super) running: &'a BTreeSet<MemberRun>,
     /// The runs that have begun to leave, whether or not they have ended.
     pub(super) leavers: &'a BTreeSet<MemberRun>,
+    /// The time at which each run that has ended has crashed, or has begun to leave.
+    pub(super) ended: &'a BTreeMap<MemberRun, Instant>,
     pub(super) views: &'a Views,
     pub(super) faults: &'a FaultLog,
     pub(super) crossings: &'a Crossings,
@@ -65,7 +69,11 @@ impl MessageStep<'_> {
     /// Returns a fault or a wrong view that the law accepts, and that has affected these members at any time from `since`
     /// on. It leaves out the [late effects](LINGERING) of faults.
     pub(super) fn fault(&self, parties: Parties, since: Instant) -> Option<Exemption> {
-        let is_accepted = |exemption| self.exemptions.contains(&exemption) && !LINGERING.contains(&exemption);
+        let is_accepted = |exemption| {
+            self.exemptions.contains(&exemption)
+                && !LINGERING.contains(&exemption)
+                && (exemption != Exemption::Crash || self.views.were_stale(parties, since))
+        };
         if let Some(fault) = self.faults.find(is_accepted, parties, since) {
             Some(fault)
         } else if is_accepted(Exemption::WrongView) && self.views.were_wrong(parties, since, self.running) {
@@ -85,6 +93,22 @@ impl MessageStep<'_> {
         self.faults.find(|exemption| kinds.contains(&exemption), parties, since)
     }
 
+    /// Whether something that a run has sent at `at` may still have been in flight to a reader when that run ended.
+    pub(super) fn was_in_flight(&self, from: MemberRun, to: u32, at: Instant) -> bool {
+        let path = Parties::Path { from: from.member, to };
+        self.ended
+            .get(&from)
+            .is_some_and(|end| end.since(at) <= REACH || may_be_delayed(self.faults, path, at))
+    }
+
+    /// Returns why a message that was sent at `at` through a relay may be lost: with a connection or a member on its way, and
+    /// otherwise because a direct one has overtaken it.
+    pub(super) fn loss_at_relay(&self, at: Instant) -> Option<Exemption> {
+        // A slow host can cause a relay, but loses nothing.
+        let fault = self.fault(Parties::Around(self.by.member), at).filter(|&it| it != Exemption::SlowHost);
+        fault.or(Some(Exemption::OvertakenRelay))
+    }
+
     pub(super) fn has_slow_links(&self) -> bool {
         self.fault_among(&[Exemption::SlowLink], Parties::Around(self.by.member), self.now).is_some()
     }
@@ -98,6 +122,16 @@ impl MessageStep<'_> {
     pub(super) fn was_refused(&self, holder: MemberRun, owner: u32, since: Instant) -> bool {
         self.refusals.get(&(holder, owner)).is_some_and(|end| end.is_none_or(|end| since <= end))
     }
+}
+
+/// Whether a message that was sent at `at`, or the report of its loss, may take longer than [`REACH`].
+fn may_be_delayed(faults: &FaultLog, parties: Parties, at: Instant) -> bool {
+    use Exemption::{BlackHole, BrokenStreams, FullQueue, SlowLink};
+    let delays = |exemption| {
+        DISCONNECTS.contains(&exemption)
+            || matches!(exemption, BlackHole | BrokenStreams | SlowLink | FullQueue)
+    };
+    faults.find(delays, parties, at).is_some()
 }
 
 /// The judgements of a judge so far, which stay readable after the cluster has taken it. Clones share their state.
@@ -119,8 +153,18 @@ pub(crate) struct MessageJudge {
     faults: FaultLog,
     pub(super) views: Views,
     crossings: Crossings,
+    connections: Connections,
+    /// Each observer with a subject that it has declared dead while that was running.
+    false_deaths: BTreeSet<(u32, u32)>,
+    /// Number of times that each run has learned of its own death.
+    heard_deaths: BTreeMap<MemberRun, u64>,
     running: BTreeSet<MemberRun>,
     leavers: BTreeSet<MemberRun>,
+    ended: BTreeMap<MemberRun, Instant>,
+    /// Number of the last message of each run that a successful flush has covered.
+    flushed: BTreeMap<MemberRun, u64>,
+    /// Each leaving run, with a member to which a datagram of it was lost.
+    dropped_farewells: BTreeSet<(MemberRun, u32)>,
     /// The phase of each member whose process is about to end, or has crashed.
     exits: BTreeMap<u32, Exit>,
     refusals: Refusals,
@@ -155,8 +199,14 @@ impl MessageJudge {
             faults,
             views: Views::default(),
             crossings: Crossings::default(),
+            connections: Connections::default(),
+            false_deaths: BTreeSet::new(),
+            heard_deaths: BTreeMap::new(),
             running: BTreeSet::new(),
             leavers: BTreeSet::new(),
+            ended: BTreeMap::new(),
+            flushed: BTreeMap::new(),
+            dropped_farewells: BTreeSet::new(),
             exits: BTreeMap::new(),
             refusals: Refusals::new(),
             drained_at: BTreeMap::new(),
@@ -183,27 +233,93 @@ impl MessageJudge {
     }
 
     /// Records the end of a process.
-    fn end(&mut self, now: Instant, member: u32) {
-        if run_of(member, &self.running).is_none() {
-            return;
-        }
-        self.running.retain(|run| run.member != member);
-        self.views.forget(member);
-        let exit = self.exits.remove(&member);
-        self.ledger.end(member, |reader| match exit {
-            Some(Exit::Left { since, has_sent_all: true }) => {
-                let path = Parties::Path { from: member, to: reader };
-                let fault = self.faults.find(|exemption| FAULTS.contains(&exemption), path, since);
-                fault.map(|_| Exemption::LostFarewell)
+    pub(super) fn end(&mut self, now: Instant, member: u32) {
+        let Some(run) = run_of(member, &self.running).map(|run| MemberRun { member, run }) else { return };
+        self.running.remove(&run);
+        self.views.forget(now, member);
+        self.connections.forget(NodeId(member));
+        for (observer, subject) in std::mem::take(&mut self.false_deaths) {
+            if observer == member || subject == member {
+                self.faults.end(Exemption::FalseDeath, Scope::Pair(observer, subject), now);
+            } else {
+                self.false_deaths.insert((observer, subject));
             }
-            _ => Some(Exemption::SenderGone),
+        }
+        let exit = self.exits.remove(&member);
+        let ended = match exit {
+            Some(Exit::Leaving { since } | Exit::Left { since, .. }) => since,
+            _ => now,
+        };
+        self.ended.insert(run, ended);
+        let mut ledger = std::mem::take(&mut self.ledger);
+        ledger.end(run, |reader, message| match exit {
+            Some(Exit::Left { has_sent_all: true, .. }) => {
+                self.excuse_after_leave(run, ended, reader, message)
+            }
+            // Its last messages were still waiting for room.
+            Some(Exit::Left { .. }) => Some(Exemption::SenderGone),
+            _ => self.excuse_after_crash(run, ended, reader, message),
         });
+        self.ledger = ledger;
         if exit.is_some() {
             self.faults.end(Exemption::Leave, Scope::Member(member), now);
         }
         if !matches!(exit, Some(Exit::Left { .. })) {
             self.faults.add(Exemption::Crash, Scope::Member(member), now);
+            self.views.record_crash(member);
             self.exits.insert(member, Exit::Crashed);
+        }
+    }
+
+    /// Returns why a reader need not know that it has missed a message of a run that began to leave at `since`.
+    fn excuse_after_leave(
+        &self,
+        run: MemberRun,
+        since: Instant,
+        reader: u32,
+        message: &Expected,
+    ) -> Option<Exemption> {
+        let disconnects = |exemption| DISCONNECTS.contains(&exemption);
+        let loses = |exemption| disconnects(exemption) || exemption == Exemption::Crash;
+        if self.faults.find(disconnects, Parties::Path { from: run.member, to: reader }, since).is_some() {
+            Some(Exemption::LostFarewell)
+        } else if message.is_forwarded
+            && self.faults.find(loses, Parties::Around(run.member), message.at).is_some()
+        {
+            Some(Exemption::LostForward)
+        } else if self.dropped_farewells.contains(&(run, reader)) {
+            Some(Exemption::DroppedFarewell)
+        } else {
+            None
+        }
+    }
+
+    /// Like [`excuse_after_leave`](Self::excuse_after_leave), for a run that has crashed: the message may have been in flight.
+    fn excuse_after_crash(
+        &self,
+        run: MemberRun,
+        at: Instant,
+        reader: u32,
+        message: &Expected,
+    ) -> Option<Exemption> {
+        let from = run.member;
+        let is_direct = !message.is_forwarded && !self.views.had_relay(from, reader, message.at);
+        let is_flushed = self.flushed.get(&run).is_some_and(|&last| message.position.1 <= last);
+        let is_recent = at.since(message.at) <= REACH && !(is_direct && is_flushed);
+        let parties = if is_direct { Parties::Path { from, to: reader } } else { Parties::Around(from) };
+        (is_recent || may_be_delayed(&self.faults, parties, message.at)).then_some(Exemption::SenderGone)
+    }
+
+    /// Records the state in which an observer knows another member.
+    fn record_view(&mut self, now: Instant, observer: u32, subject: MemberRun, state: State) {
+        self.views.record(now, observer, subject, state);
+        let scope = Scope::Pair(observer, subject.member);
+        if state == State::Dead && self.running.contains(&subject) {
+            if self.false_deaths.insert((observer, subject.member)) {
+                self.faults.begin(Exemption::FalseDeath, scope);
+            }
+        } else if self.false_deaths.remove(&(observer, subject.member)) {
+            self.faults.end(Exemption::FalseDeath, scope, now);
         }
     }
 
@@ -223,6 +339,7 @@ impl MessageJudge {
                     self.exits.insert(by.member, Exit::Left { since, has_sent_all: unsent == 0 });
                 }
             }
+            Note::Flushed(Done { last, error: None, .. }) => drop(self.flushed.insert(by, last)),
             Note::ReadsSlowly { until } => self.faults.add(Exemption::SlowReader, scope, until),
             Note::Overflows => self.faults.add(Exemption::FullInbox, scope, now),
             Note::Refused { of, is_refused } => {
@@ -260,6 +377,7 @@ impl MessageJudge {
                 gaps: &gaps,
                 running: &self.running,
                 leavers: &self.leavers,
+                ended: &self.ended,
                 views: &self.views,
                 faults: &self.faults,
                 crossings: &self.crossings,
@@ -291,11 +409,17 @@ impl Checker<Program> for MessageJudge {
             if let Some((subject, state)) = event.fact.member().and_then(|name| step.machine.view_of(name))
                 && subject.member != by.member
             {
-                self.views.record(step.now, by.member, subject, state);
+                self.record_view(step.now, by.member, subject, state);
             }
         }
-        self.views.record_contact(step.now, by.member, crate::laws::HasNode::node(step.machine).contact());
+        let node = crate::laws::HasNode::node(step.machine);
+        let deaths = node.heard_deaths();
+        if deaths > 0 && self.heard_deaths.insert(by, deaths) != Some(deaths) {
+            self.faults.add(Exemption::ReplacedLinks, Scope::Member(by.member), step.now);
+        }
+        self.views.record_contact(step.now, by.member, node.contact());
         self.crossings.record(step.now, by.member, *step.call, step.sent);
+        self.connections.record(step, &self.faults);
         for to in step.machine.relayed_members() {
             self.views.record_relay(step.now, by.member, to);
         }
@@ -303,8 +427,15 @@ impl Checker<Program> for MessageJudge {
     }
 
     fn notice(&mut self, now: Instant, notice: &Notice<'_>) {
-        if let Notice::Crashed(NodeId(member)) = *notice {
-            self.end(now, member);
+        match *notice {
+            Notice::Crashed(NodeId(member)) => self.end(now, member),
+            Notice::Datagram { from: NodeId(member), to, delays: [None, None], .. } => {
+                let run = run_of(member, &self.running).map(|run| MemberRun { member, run });
+                if let Some(run) = run.filter(|run| self.leavers.contains(run)) {
+                    self.dropped_farewells.insert((run, to.0));
+                }
+            }
+            _ => {}
         }
     }
 }

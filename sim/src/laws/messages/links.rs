@@ -8,7 +8,7 @@ use swim_core::Instant;
 use super::{Exemption, MemberRun, MessageStep, Note, Parties};
 
 /// Longest time that a message, a broadcast or a write takes.
-const REACH: Duration = Duration::from_secs(10);
+pub(super) const REACH: Duration = Duration::from_secs(10);
 
 #[derive(Default)]
 pub(super) struct Arrivals {
@@ -52,7 +52,7 @@ pub(super) fn reach(arrivals: &mut Arrivals, step: &MessageStep<'_>) -> Result<(
         _ => return Ok(()),
     };
     let Some(&(start, is_forwarded)) = starts.get(&(from, number)) else { return Ok(()) };
-    let exemption = if !step.running.contains(&from) {
+    let exemption = if step.ended.get(&from).is_some_and(|end| end.since(start) <= REACH) {
         Some(Exemption::SenderGone)
     } else if matches!(step.note, Note::Copied { .. }) && step.was_refused(by, from.member, start) {
         Some(Exemption::StoreLimit)

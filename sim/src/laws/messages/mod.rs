@@ -5,6 +5,7 @@
 //! one of the [exemptions] that the law lists in [`laws`] excuses it.
 
 mod calls;
+mod connections;
 mod crossings;
 mod delivery;
 mod exemptions;
@@ -309,6 +310,14 @@ const FAULTS: &[Exemption] = {
     use Exemption::{BlackHole, BrokenStreams, Crash, Cut, Interference, Loss, Move, SlowHost};
     &[Interference, Cut, Crash, Move, BlackHole, BrokenStreams, SlowHost, Loss]
 };
+/// The causes for which a message on a connection may be lost. Packet loss is none, because TCP retransmits, and neither is
+/// a stall, because the connection is then replaced.
+const DISCONNECTS: &[Exemption] = {
+    use Exemption::{
+        BrokenConnection, Cut, FalseDeath, Interference, Move, NoConnection, ReplacedLinks, SlowHost,
+    };
+    &[Interference, Cut, Move, SlowHost, BrokenConnection, FalseDeath, NoConnection, ReplacedLinks]
+};
 /// The late effects of faults. They excuse little, so a law asks for them by name.
 const LINGERING: &[Exemption] = &[Exemption::DeadLink, Exemption::Relay];
 
@@ -321,11 +330,14 @@ fn laws() -> Vec<MessageLaw> {
     };
     vec![
         law("order", Box::new(delivery::order), &[], &[]),
-        law("sequence", with_memory(order::sequence), FAULTS, &[DeadLink, Relay, Forwarded, Coalescing]),
+        law("sequence", with_memory(order::sequence), &[],
+            &[Interference, BrokenConnection, FalseDeath, NoConnection, ReplacedLinks, Relay, Forwarded, Coalescing]),
         law("count", Box::new(delivery::count), &[],
-            &[SenderGone, ReceiverGone, LostFarewell, Forwarded, Coalescing, RaisedEpoch]),
-        law("wait", with_memory(delivery::wait), FAULTS,
-            &[Leave, WrongView, SenderGone, ReceiverGone, LostFarewell, LongPause]),
+            &[SenderGone, ReceiverGone, LostFarewell, Forwarded, Coalescing, RaisedEpoch, LostForward, ForgottenRun,
+                DroppedFarewell]),
+        law("wait", with_memory(delivery::wait), DISCONNECTS,
+            &[Crash, Leave, SenderGone, ReceiverGone, LostFarewell, LongPause, FailedLeave, OvertakenRelay, LostForward,
+                InheritedBacklog, StalledHandshake]),
         law("broadcast", with_memory(delivery::broadcast), &[], &[SenderGone, Old]),
         law("end", with_memory(calls::end), &[], &[]),
         law("truth", with_memory(calls::truth), &[], &[]),
@@ -333,7 +345,8 @@ fn laws() -> Vec<MessageLaw> {
             &[Leave, SlowLink, FullQueue, DeadLink, WrongView, ReceiverGone, ShortTimeout, BusyHandlers]),
         law("leave", with_memory(calls::leave), FAULTS, &[SlowLink, FullQueue, SenderGone, ShortTimeout]),
         law("free", with_memory(queues::free), FAULTS, &[SlowLink]),
-        law("begun", with_memory(queues::begun), FAULTS, &[SlowLink, DeadLink, SenderGone, ShortTimeout]),
+        law("begun", with_memory(queues::begun), DISCONNECTS,
+            &[Crash, Leave, SenderGone, ShortTimeout]),
         law("share", with_memory(queues::share), FAULTS,
             &[Leave, SlowReader, FullInbox, SpeedChange, DeadLink, Relay, Forwarded]),
         law("store", with_memory(stores::store), &[], &[StoreLimit]),
@@ -341,8 +354,9 @@ fn laws() -> Vec<MessageLaw> {
         law("room", with_memory(stores::room), &[], &[StoreLimit]),
         law("departed", with_memory(stores::departed), FAULTS, &[SlowLink]),
         law("turns", with_memory(stores::turns), &[], &[]),
-        law("done", with_memory(flushes::done), FAULTS,
-            &[SlowReader, FullInbox, Relay, DeclaredDead, ReceiverGone, Forwarded, Reported, Old, StoreLimit]),
+        law("done", with_memory(flushes::done), DISCONNECTS,
+            &[Crash, SlowReader, FullInbox, Relay, DeclaredDead, ReceiverGone, Forwarded, Reported, Old, StoreLimit,
+                OvertakenRelay]),
         law("handoff", with_memory(flushes::handoff), &[],
             &[SlowReader, FullInbox, ReceiverGone, Reported, Old, StoreLimit, Overwritten, Alone]),
         law("flush", with_memory(flushes::flush), FAULTS,
@@ -500,6 +514,60 @@ mod tests {
         assert_eq!(violated(lossy()), Some("wait"));
         assert_eq!(violated([pause(9_000)].into_iter().chain(lossy())), Some("wait"));
         assert_eq!(violated([pause(11_000)].into_iter().chain(lossy())), None);
+    }
+
+    #[test]
+    fn only_a_broken_connection_excuses_a_loss_with_backpressure_or_an_overtaken_message() {
+        let other_topic =
+            Note::Sent { topic: 1, number: 1, to: vec![B], is_certain: true, is_for_all: false };
+        let late = Note::Read { from: A, topic: 1, number: 1, rules: Rules::Drops };
+        let lost = vec![sent(1), sent(2), missed(1), read_with(2, Rules::Waits)];
+        let overtaken = vec![(20_000, A, other_topic), sent(2), read(2), (20_002, B, late)];
+        for (law, notes) in [("wait", lost), ("sequence", overtaken)] {
+            let during = |exemption, scope| {
+                let faults = FaultLog::default();
+                faults.add(exemption, scope, at(20_000));
+                violated_in(judge(faults, StoreConfig::new()), notes.clone())
+            };
+            for fault in [Exemption::Loss, Exemption::BlackHole, Exemption::BrokenStreams, Exemption::Crash] {
+                assert_eq!(during(fault, Scope::All), Some(law), "{fault:?}");
+            }
+            assert_eq!(during(Exemption::BrokenConnection, Scope::Pair(1, 2)), Some(law));
+            assert_eq!(during(Exemption::BrokenConnection, Scope::Pair(1, 0)), None);
+        }
+    }
+
+    /// Returns the law that is violated if `A` crashes at this time after these notes, and nothing else arrives.
+    fn violated_by_crash(ms: u64, notes: &[(u64, MemberRun, Note)]) -> Option<&'static str> {
+        let mut judge = judge(FaultLog::default(), StoreConfig::new());
+        judge.start(at(0), MemberRun { member: 2, run: 0 });
+        for (ms, by, note) in notes {
+            judge.check_note(at(*ms), *by, note).expect("no violation before the crash");
+        }
+        judge.end(at(ms), A.member);
+        violated_in(judge, [SETTLED])
+    }
+
+    #[test]
+    fn a_crash_excuses_only_the_messages_and_broadcasts_in_flight() {
+        assert_eq!(violated_by_crash(21_000, &[sent(1)]), None);
+        assert_eq!(violated_by_crash(31_000, &[sent(1)]), Some("count"));
+
+        let broadcast = (20_000, A, Note::Broadcast { number: 1 });
+        let heard = (20_001, MemberRun { member: 2, run: 0 }, Note::Heard { from: A, number: 1 });
+        let both = [broadcast, heard];
+        assert_eq!(violated_by_crash(21_000, &both[..1]), None);
+        assert_eq!(violated_by_crash(31_000, &both[..1]), Some("broadcast"));
+        assert_eq!(violated_by_crash(21_000, &both), Some("broadcast"));
+    }
+
+    #[test]
+    fn a_leave_answers_for_a_message_to_a_process_that_has_just_crashed() {
+        let mut judge = judge(FaultLog::default(), StoreConfig::new());
+        let (ms, by, note) = sent(1);
+        judge.check_note(at(ms), by, &note).expect("no violation before the crash");
+        judge.end(at(20_001), B.member);
+        assert_eq!(violated_in(judge, [left(None)]), Some("done"));
     }
 
     #[test]

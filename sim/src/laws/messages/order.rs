@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use swim_core::Instant;
 
-use super::{Exemption, LINGERING, MemberRun, MessageStep, Note, Parties, Rules, Topic};
+use super::{Exemption, MemberRun, MessageStep, Note, Parties, Rules, Topic};
 
 /// Number of the topics in a program's subscription for published messages. Its other subscription has the rest.
 const PUBLISHED: Topic = 8;
@@ -46,8 +46,10 @@ pub(super) fn sequence(sequences: &mut Sequences, step: &MessageStep<'_>) -> Res
         Some(Exemption::Coalescing)
     } else if is_forwarded || sent(latest_number).1 {
         Some(Exemption::Forwarded)
+    } else if step.views.had_relay(from.member, step.by.member, start) {
+        Some(Exemption::Relay)
     } else {
-        step.fault(path, start).or_else(|| step.fault_among(LINGERING, path, start))
+        step.fault(path, start)
     };
     step.demand(latest_number < number, exemption, || {
         format!("reads message {number} of {from} on topic {topic} after message {latest_number} on topic {latest_topic}")

@@ -7,7 +7,7 @@ use swim_core::Instant;
 
 use super::calls::parties;
 use super::order::share_subscription;
-use super::{Asked, Ended, Exemption, LINGERING, MemberRun, MessageStep, Note, Parties, Topic};
+use super::{Asked, DISCONNECTS, Ended, Exemption, LINGERING, MemberRun, MessageStep, Note, Parties, Topic};
 
 /// Time after its start from which all members know a worker.
 const KNOWN_AFTER: Duration = Duration::from_secs(3);
@@ -86,7 +86,7 @@ pub(super) fn begun(
         }
         Note::Started { caller, number, .. } => {
             if let Some((start, asked)) = calls.remove(&(caller, number)) {
-                step.demand(true, step.fault(parties(caller, &asked), start), String::new)?;
+                step.demand(true, lost_request(step, parties(caller, &asked), start), String::new)?;
             }
         }
         Note::Ended { number, end: Ended::Failed { ref text, may_have_run } } => {
@@ -97,10 +97,7 @@ pub(super) fn begun(
                 // Its own calls end with it.
                 Some(Exemption::SenderGone)
             } else {
-                // A request on a dead link is lost if its receiver leaves before the link is replaced.
-                let parties = parties(step.by, &asked);
-                step.fault(parties, start)
-                    .or_else(|| step.fault_among(&[Exemption::DeadLink], parties, start))
+                lost_request(step, parties(step.by, &asked), start)
             };
             step.demand(!may_have_run, exemption, || {
                 format!("loses call {number}, whose handler has not begun: {text}")
@@ -109,6 +106,19 @@ pub(super) fn begun(
         _ => {}
     }
     Ok(())
+}
+
+/// Returns why a request that was sent at `start` may be lost before its handler begins.
+fn lost_request(step: &MessageStep<'_>, parties: Parties, start: Instant) -> Option<Exemption> {
+    use Exemption::{BlackHole, BrokenStreams, DeadLink, Leave, Loss, SlowLink};
+    let fault = step.fault(parties, start);
+    // A request on a connection that stalls is lost only if its receiver leaves before it arrives.
+    let stall = step.fault_among(&[BlackHole, BrokenStreams, SlowLink, Loss, DeadLink], parties, start);
+    if fault == Some(Leave) && stall.is_none() {
+        step.fault_among(DISCONNECTS, parties, start)
+    } else {
+        fault
+    }
 }
 
 /// Length from which a message shows the speed of its link, in bytes.

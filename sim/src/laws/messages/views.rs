@@ -18,6 +18,8 @@ pub(super) struct Views {
     last_since: BTreeMap<u32, Instant>,
     /// The last time at which a sender had a relay to a receiver.
     relayed: BTreeMap<(u32, u32), Instant>,
+    /// The last time at which an observer has considered a crashed process of a subject alive; `None` while it does.
+    stale: BTreeMap<(u32, u32), Option<Instant>>,
 }
 
 struct View {
@@ -32,12 +34,40 @@ struct View {
 impl Views {
     pub(super) fn record(&mut self, now: Instant, observer: u32, subject: MemberRun, state: State) {
         let state = if state == State::Suspect { State::Alive } else { state };
+        if let Some(end @ None) = self.stale.get_mut(&(observer, subject.member))
+            && self
+                .all
+                .get(&(observer, subject.member))
+                .is_none_or(|view| (view.run, view.state) != (subject.run, state))
+        {
+            *end = Some(now);
+        }
         let new = View { run: subject.run, state, since: now, dead_until: None };
         match self.all.get_mut(&(observer, subject.member)) {
             Some(view) if (view.run, view.state) == (subject.run, state) => {}
             Some(view) if view.state == State::Dead => *view = View { dead_until: Some(now), ..new },
             Some(view) => *view = View { dead_until: view.dead_until, ..new },
             None => drop(self.all.insert((observer, subject.member), new)),
+        }
+    }
+
+    /// Records the crash of a member, which those that consider it alive have yet to detect.
+    pub(super) fn record_crash(&mut self, member: u32) {
+        for (&(observer, subject), view) in &self.all {
+            if subject == member && view.state == State::Alive {
+                self.stale.insert((observer, subject), None);
+            }
+        }
+    }
+
+    /// Whether one of these members has considered a crashed process of another one alive at any time from `since` on.
+    pub(super) fn were_stale(&self, parties: Parties, since: Instant) -> bool {
+        let has_lasted = |end: &Option<Instant>| end.is_none_or(|end| since <= end);
+        match parties {
+            Parties::Path { from, to } => {
+                [(from, to), (to, from)].iter().filter_map(|pair| self.stale.get(pair)).any(has_lasted)
+            }
+            Parties::Around(_) => self.stale.values().any(has_lasted),
         }
     }
 
@@ -63,7 +93,10 @@ impl Views {
     }
 
     /// Removes the views of a member whose process has ended.
-    pub(super) fn forget(&mut self, observer: u32) {
+    pub(super) fn forget(&mut self, now: Instant, observer: u32) {
+        for (_, end) in self.stale.range_mut((observer, 0)..=(observer, u32::MAX)) {
+            end.get_or_insert(now);
+        }
         self.all.retain(|&(other, _), _| other != observer);
     }
 

@@ -1,0 +1,157 @@
+//! Detects the connections for messages that the network breaks, or that cannot be opened.
+//!
+//! A connection that a member aborts, or that ends with a process, has not broken: otherwise a member could excuse its own
+//! losses.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use swim_core::{Instant, StreamId, Transmit};
+
+use super::{Exemption, FaultLog, Scope};
+use crate::{Arrival, Call, NodeId, Program, Step};
+
+/// Number of dials in a row after which a member gives up.
+const DIALS_MAX: u32 = 3;
+/// Time for which a member waits for the response to its handshake.
+const HANDSHAKE_MAX: Duration = Duration::from_secs(10);
+
+#[derive(Default)]
+pub(super) struct Connections {
+    ends: BTreeMap<(NodeId, StreamId), End>,
+    /// The connections that have failed or were aborted at one end, and are still open at the other.
+    half_open: BTreeMap<u64, Cause>,
+    /// Number of dials in a row that have failed, by dialer and peer.
+    failed_dials: BTreeMap<(NodeId, NodeId), u32>,
+}
+
+/// The reason for which the first end of a connection has closed.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Cause {
+    Network,
+    Abort,
+}
+
+/// One end of a connection with a running peer.
+struct End {
+    peer: NodeId,
+    /// Number of the connection, which both ends share; `None` until it is established.
+    connection: Option<u64>,
+    carries_messages: bool,
+    writes: u32,
+    /// Time of the last arrival or write.
+    active: Instant,
+}
+
+impl Connections {
+    /// Records a call of a member, and adds the exemptions that follow from it.
+    pub(super) fn record(&mut self, step: &Step<'_, Program>, faults: &FaultLog) {
+        if let Call::Stream { stream, arrival } = *step.call {
+            self.record_arrival(step, stream, arrival, faults);
+        }
+        for sent in step.sent {
+            self.record_output(step, &sent.transmit, faults);
+        }
+        // A driver drops the streams of a machine without a deadline.
+        if step.timeout.is_none() {
+            self.forget(step.node);
+        }
+    }
+
+    /// Removes the connections of a process that has ended.
+    pub(super) fn forget(&mut self, node: NodeId) {
+        self.ends.retain(|&(own, _), end| own != node && end.peer != node);
+        self.failed_dials.retain(|&(dialer, peer), _| dialer != node && peer != node);
+    }
+
+    fn record_arrival(
+        &mut self,
+        step: &Step<'_, Program>,
+        stream: StreamId,
+        arrival: &Arrival,
+        faults: &FaultLog,
+    ) {
+        let key = (step.node, stream);
+        match arrival {
+            Arrival::Accepted { .. } => {
+                if let Some((connection, peer)) = step.streams.connection(key) {
+                    let end = End {
+                        peer,
+                        connection: Some(connection),
+                        carries_messages: false,
+                        writes: 0,
+                        active: step.now,
+                    };
+                    self.ends.insert(key, end);
+                }
+            }
+            Arrival::Connected => {
+                if let Some(end) = self.ends.get_mut(&key) {
+                    end.connection = step.streams.connection(key).map(|(connection, _)| connection);
+                    self.failed_dials.remove(&(step.node, end.peer));
+                }
+            }
+            Arrival::Data(_) => {
+                if let Some(end) = self.ends.get_mut(&key) {
+                    end.carries_messages =
+                        end.carries_messages || step.machine.talk().carries_messages(stream);
+                    end.active = step.now;
+                }
+            }
+            Arrival::Failed => {
+                if let Some(end) = self.ends.remove(&key) {
+                    self.close(step, &end, Cause::Network, faults);
+                }
+            }
+            Arrival::Written | Arrival::Finished => {}
+        }
+    }
+
+    fn record_output(&mut self, step: &Step<'_, Program>, transmit: &Transmit, faults: &FaultLog) {
+        match *transmit {
+            Transmit::Connect { stream, ref to } if step.machine.talk().carries_messages(stream) => {
+                if let Some(peer) = step.machines.at(to).filter(|&peer| step.machines.is_running(peer)) {
+                    let end =
+                        End { peer, connection: None, carries_messages: true, writes: 0, active: step.now };
+                    self.ends.insert((step.node, stream), end);
+                }
+            }
+            Transmit::Write { stream } => {
+                if let Some(end) = self.ends.get_mut(&(step.node, stream)) {
+                    end.writes += 1;
+                    end.active = step.now;
+                }
+            }
+            Transmit::Abort { stream } => {
+                let Some(end) = self.ends.remove(&(step.node, stream)) else { return };
+                self.close(step, &end, Cause::Abort, faults);
+                // The first write of a dialer is its handshake.
+                let is_opening = matches!(stream, StreamId::Dialed(_)) && end.writes <= 1;
+                if is_opening && step.now.since(end.active) >= HANDSHAKE_MAX {
+                    faults.add(Exemption::NoConnection, Scope::Pair(step.node.0, end.peer.0), step.now);
+                }
+            }
+            _ => {}
+        }
+    }
+
+    fn close(&mut self, step: &Step<'_, Program>, end: &End, cause: Cause, faults: &FaultLog) {
+        let scope = Scope::Pair(step.node.0, end.peer.0);
+        let Some(connection) = end.connection else {
+            let failed_dials = self.failed_dials.entry((step.node, end.peer)).or_default();
+            *failed_dials += 1;
+            if *failed_dials >= DIALS_MAX {
+                faults.add(Exemption::NoConnection, scope, step.now);
+            }
+            return;
+        };
+        let first_cause = self.half_open.remove(&connection).unwrap_or_else(|| {
+            self.half_open.insert(connection, cause);
+            cause
+        });
+        // Also at the second end, which loses what it writes until then.
+        if end.carries_messages && first_cause == Cause::Network {
+            faults.add(Exemption::BrokenConnection, scope, step.now);
+        }
+    }
+}
