@@ -60,6 +60,35 @@ choose_fresh_seed() {
 # sweep SIM CLASS FIRST_SEED COUNT
 sweep() { "$1" sweep --class "$2" --seeds "$3..$(($3 + $4))" --save target/replays; }
 
+# Prints "CLASS SEED TEXT" for each line of docs/known-issues.md with "Seed N of class `C` prints `TEXT`".
+known_issues() { sed -nE 's/.*Seed ([0-9]+) of class .([a-z]+). prints .([^`]+).*/\2 \1 \3/p' docs/known-issues.md; }
+
+# expect_known_issue SIM CLASS SEED TEXT fails unless that seed still prints the text.
+expect_known_issue() {
+    local output
+    output=$("$1" run seed --class "$2" --seed "$3" --events 2>&1) || true
+    if ! grep -qF -- "$4" <<<"$output"; then
+        echo "error: seed $3 of class $2 no longer prints '$4'; remove its entry from docs/known-issues.md, or name another seed" >&2
+        return 1
+    fi
+    echo "seed $3 of class $2 prints '$4', which is a known issue"
+}
+
+# sweep_with_known_issues SIM CLASS FIRST_SEED COUNT is like sweep, but expects each seed of a known issue to show that issue.
+sweep_with_known_issues() {
+    local next=$3 end=$(($3 + $4)) status=0 listed line class seed text
+    mapfile -t listed < <(known_issues | sort -k2,2n)
+    for line in "${listed[@]}"; do
+        read -r class seed text <<<"$line"
+        if [ "$class" != "$2" ] || [ "$seed" -lt "$next" ] || [ "$seed" -ge "$end" ]; then continue; fi
+        [ "$seed" = "$next" ] || sweep "$1" "$2" "$next" $((seed - next)) || status=1
+        expect_known_issue "$1" "$2" "$seed" "$text" || status=1
+        next=$((seed + 1))
+    done
+    [ "$next" = "$end" ] || sweep "$1" "$2" "$next" $((end - next)) || status=1
+    return "$status"
+}
+
 # The tests that also run on macOS and Windows.
 portable_tests() { cargo test -p tests --test adapters --test programs --test windows "$@"; }
 
