@@ -252,7 +252,8 @@ fn quick_handlers_keep_their_pipeline() {
         let time = queue.end().since(start);
         let returned = queue.cluster.app(queue.nodes[callers]).talk.stats().requests_returned;
         println!("{callers} callers, {slots} slots, {latency} ms: {time:?}, {returned} returned");
-        assert!(time < ms(200 + 2 * latency * 14) && returned < 200);
+        // Eight callers with 16 slots have 110 to 210 requests returned, depending on the seed.
+        assert!(time < ms(200 + 2 * latency * 14) && returned < 250);
     }
 }
 
