@@ -308,10 +308,16 @@ pub(crate) fn id(number: usize) -> MemberId {
     Name::new(&format!("m{number}")).unwrap().id()
 }
 
-pub(crate) fn node(number: usize, epoch: u64, keyring: Keyring, seed: [u8; 32], now: Instant) -> Node {
+/// Date at the start of each test, as the time since 1970: 1 January 2026.
+pub(crate) const DATE: Duration = Duration::from_secs(1_767_225_600);
+
+/// Creates a node whose epoch is the date in milliseconds, as on an adapter. The number of the member's `run` is added, so
+/// that a restart in the same millisecond raises the epoch.
+pub(crate) fn node(number: usize, run: u64, keyring: Keyring, seed: [u8; 32], now: Instant) -> Node {
     let name = Name::new(&format!("m{number}")).unwrap();
     let cluster = ClusterId::from_name("talk");
-    let local = Local { cluster, name, addr: addr(number), epoch: Epoch::new(epoch).unwrap() };
+    let date = u64::try_from((DATE + now.since(Instant::ZERO)).as_millis()).unwrap();
+    let local = Local { cluster, name, addr: addr(number), epoch: Epoch::new(date + run).unwrap() };
     let mut node = Node::new(Config::lan(), local, keyring, seed, now).unwrap();
     node.join(now, &[addr(0), addr(1)]);
     node
@@ -325,24 +331,24 @@ pub(crate) fn sealed() -> Keyring {
 /// Creates a member, which serves `ECHO` and subscribes to `NEWS` if `serves` is set.
 pub(crate) fn member(
     number: usize,
-    epoch: u64,
+    run: u64,
     serves: bool,
     runs: &Runs,
     seed: [u8; 32],
     now: Instant,
 ) -> App {
-    member_with(TalkConfig::default(), (number, epoch), serves, runs, seed, now)
+    member_with(TalkConfig::default(), (number, run), serves, runs, seed, now)
 }
 
 pub(crate) fn member_with(
     config: TalkConfig,
-    (number, epoch): (usize, u64),
+    (number, run): (usize, u64),
     serves: bool,
     runs: &Runs,
     seed: [u8; 32],
     now: Instant,
 ) -> App {
-    let talk = Talk::new(node(number, epoch, sealed(), seed, now), config).unwrap();
+    let talk = Talk::new(node(number, run, sealed(), seed, now), config).unwrap();
     let mut app = App::new(talk, Rc::clone(runs));
     if serves {
         app.open(now, &[ECHO], SubscribeOptions::default());

@@ -10,7 +10,7 @@ use sim::{Rng, Seed};
 use swim_core::{Addr, Instant, Machine as _};
 use swim_talk::{ClaimId, ClaimState, LockError, LockSettings, Talk, TalkConfig, VoterRecord};
 
-use crate::app::{id, impl_machine, ms, node, sealed};
+use crate::app::{DATE, id, impl_machine, ms, node, sealed};
 
 /// The longest one on the network of these tests.
 const ROUND_TRIP: Duration = Duration::from_millis(4);
@@ -180,7 +180,7 @@ impl Program {
         let record = (host.has_disk && host.settings.voters().contains(&name))
             .then(|| VoterRecord::for_start(&host.settings, &name, host.file.as_deref()).unwrap());
         host.file = record.as_ref().map(VoterRecord::encode);
-        let date = Duration::from_secs(1_800_000_000) + host.true_time(now).since(Instant::ZERO);
+        let date = DATE + host.true_time(now).since(Instant::ZERO);
         let date = if host.loses_date && host.starts > 1 { Duration::ZERO } else { date };
         if host.opens_locks {
             talk.open_locks(now, host.settings.clone(), record, date).unwrap();
