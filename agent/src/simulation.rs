@@ -34,6 +34,16 @@ struct Hosts {
     troubles: BTreeMap<usize, Vec<Trouble>>,
 }
 
+/// Returns the time since 1970. Each run begins on 1 January 2026.
+fn date_at(now: Instant) -> Duration {
+    Duration::from_secs(1_767_225_600) + now.since(Instant::ZERO)
+}
+
+/// Returns the epoch of an agent that starts now.
+fn epoch_at(now: Instant) -> Epoch {
+    Epoch::new(date_at(now).as_millis().try_into().expect("a short run")).expect("an epoch")
+}
+
 fn name(host: usize) -> String {
     format!("n{host}")
 }
@@ -62,7 +72,7 @@ impl Hosts {
         let seeds: Vec<_> =
             (0..self.ids.len()).filter(|other| *other != host).map(|other| addr(0, other)).collect();
         self.cluster.restart(self.ids[host], |seed, now| {
-            let epoch = Epoch::new(1 + now.since(Instant::ZERO).as_secs()).expect("an epoch");
+            let epoch = epoch_at(now);
             let name = Name::new(name).expect("a name");
             let local = Local { cluster: ClusterId::from_name(""), name, addr: advertised, epoch };
             let mut node = Node::new(Config::lan(), local, Keyring::plain(), seed, now).expect("a node");

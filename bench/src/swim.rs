@@ -57,7 +57,7 @@ impl Peer for Node {
 
 /// Returns the epoch of all members, in milliseconds since 1970 like in production.
 fn epoch() -> Epoch {
-    Epoch::new(1_750_000_000_000).expect("less than 2⁴⁸")
+    Epoch::new(1_767_225_600_000).expect("less than 2⁴⁸")
 }
 
 pub(crate) fn local(number: u32, addr: Addr) -> Local {

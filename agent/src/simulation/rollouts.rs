@@ -14,7 +14,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use serde_json::Value;
 use sim::{Cluster, Kernel, Link, NodeId, Rng, Seed};
-use swim_core::{ClusterId, Config, Epoch, Instant, Keyring, Local, Member, Name, Node};
+use swim_core::{ClusterId, Config, Instant, Keyring, Local, Member, Name, Node};
 use swim_talk::{
     CallEvent, CallOptions, ClaimId, ClaimState, Delivery, Dest, InboxId, LockSettings, RawResponse,
     SubscribeOptions, Talk, TalkConfig, TopicId, VoterRecord,
@@ -180,8 +180,8 @@ impl Rollout {
         let (host, settings) = (&mut self.hosts[number], &self.settings);
         let addr = addr(host.network, number);
         self.cluster.restart_at(host.id, addr.clone(), |seed, now| {
-            let date = SECOND + now.since(Instant::ZERO);
-            let epoch = Epoch::new(date.as_millis().try_into().expect("a short run")).expect("an epoch");
+            let date = super::date_at(now);
+            let epoch = super::epoch_at(now);
             let name = Name::new(&name(number)).expect("a name");
             let record = settings.voters().contains(&name).then(|| {
                 VoterRecord::for_start(settings, &name, host.voter_file.as_deref()).expect("its own file")

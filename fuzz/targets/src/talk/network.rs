@@ -276,7 +276,7 @@ impl Network {
             Member::Program(talk) => talk.node().local().epoch(),
             Member::Forger(forger) => forger.node.local().epoch(),
         };
-        self.members[member] = self.start(member, epoch.next().expect("it is small"));
+        self.members[member] = self.start(member, epoch.next().expect("it is a date"));
         self.streams.retain(|one, other| one.0 != member && other.0 != member);
         self.in_flight.retain(|(to, _)| *to != member);
         self.stalled.remove(&member);
@@ -329,9 +329,14 @@ impl Forger {
     }
 }
 
-/// Returns the name and address of a member.
+/// A time in January 2026, in milliseconds since 1970, from which epochs count. Sequence numbers have only the low 32 bits
+/// of an epoch. Those are 0 here, so that a forger guesses them.
+pub(super) const EPOCH_BASE: u64 = 412 << 32;
+
+/// Returns the name, address and first epoch of a member.
 pub(super) fn identity(member: usize) -> Local {
-    local(number(member))
+    let local = local(number(member));
+    Local { epoch: Epoch::new(EPOCH_BASE + local.epoch.get()).expect("a date"), ..local }
 }
 
 fn number(member: usize) -> u8 {

@@ -4,7 +4,7 @@
 use swim_talk::TopicId;
 
 use super::Input;
-use super::network::{Network, identity};
+use super::network::{EPOCH_BASE, Network, identity};
 use super::program::{MEMBER_IDS, TOPICS, TYPED};
 
 /// The fields of each kind of message; see [`write_field`].
@@ -17,9 +17,9 @@ const LAYOUTS: [&str; 21] = [
     "n",
     "tn",
     "tnn",
-    "mnnnnntnp*",
-    "mnnn",
-    "bbmnnmnn",
+    "mennnntnp*",
+    "menn",
+    "bbmenmen",
     "myr>",
     "nn",
     "cnby*",
@@ -100,6 +100,8 @@ fn write_field(field: u8, input: &mut Input<'_>, depth: usize, out: &mut Vec<u8>
         b'b' => out.push(input.byte() & 1),
         b'y' => out.push(input.byte()),
         b'n' => write_varint(number(input), out),
+        // An epoch, which a small number makes that of a member's run.
+        b'e' => write_varint(EPOCH_BASE.wrapping_add(number(input)), out),
         // The number of a call of the receiver's first run.
         b'c' => write_varint((mix(identity(0).epoch.get()) >> 37).wrapping_add(number(input)), out),
         b'm' => out.extend(input.pick(&*MEMBER_IDS).as_bytes()),
