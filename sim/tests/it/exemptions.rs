@@ -102,6 +102,20 @@ fn a_publisher_that_restarts_after_a_month_is_heard() {
     assert_eq!(violated(text), None);
 }
 
+#[depth::large_test]
+fn a_restarted_publisher_waits_for_a_slow_reader() {
+    let text = "cluster 2 with inbox waits\nrun 10 s\nread slowly n0 every 50 ms for 2 min\npublish n1 300 of 10 KB\nrun 9 s\n\
+                restart n1\nrun 4 s\npublish n1 300 of 10 KB\nrun 1 min";
+    assert_eq!(violated(text), None);
+}
+
+#[depth::large_test]
+fn a_full_inbox_reports_the_losses_of_three_runs() {
+    let start = "cluster 2 with latecomers 1, inbox small\nrun 10 s\nread slowly n0 nothing for 40 s";
+    let jobs = "launch n1\npublish n1 20\nfinish n1\nrun 10 s\n".repeat(3);
+    assert_eq!(violated(&format!("{start}\n{jobs}run 20 s")), None);
+}
+
 /// Returns the law that a known issue violates, and a scenario in which it does so for some seed.
 fn reproduction(issue: Exemption, seed: u64) -> (&'static str, String) {
     let (law, text) = match issue {
@@ -127,16 +141,6 @@ fn reproduction(issue: Exemption, seed: u64) -> (&'static str, String) {
             "cluster 3 with inbox waits\nrun 10 s\nisolate n2 for 40 s\nrun 39 s\nlink n0 -> n1 loss 20 %\n\
              tell n0 -> everyone 300 of 8 B every 50 ms\nrun 20 s",
         ),
-        Exemption::InheritedBacklog => (
-            "wait",
-            "cluster 2 with inbox waits\nrun 10 s\nread slowly n0 every 50 ms for 2 min\npublish n1 300 of 10 KB\nrun 9 s\n\
-             restart n1\nrun 4 s\npublish n1 300 of 10 KB\nrun 1 min",
-        ),
-        Exemption::ForgottenRun => {
-            let job = "launch n1\npublish n1 20\nfinish n1\nrun 10 s\n".repeat(3);
-            let start = "cluster 2 with latecomers 1, inbox small\nrun 10 s\nread slowly n0 nothing for 40 s";
-            return ("count", format!("{start}\n{job}run 20 s"));
-        }
         Exemption::DroppedFarewell => (
             "count",
             "cluster 2\nrun 10 s\nthrottle 32 KB for 5 s\ntell n1 -> n0 1 of 1 MB\nlinks loss 60 %\nfinish n1 within 500 ms\n\

@@ -40,8 +40,6 @@ pub(super) struct Expected {
     /// Reason why it need neither arrive nor be reported as missed.
     exemption: Option<Exemption>,
     pub(super) is_forwarded: bool,
-    /// It was sent while messages of an earlier run of the sender were unread.
-    has_backlog: bool,
     pub(super) at: Instant,
 }
 
@@ -140,14 +138,11 @@ impl Ledger {
                     if is_for_all || to.iter().any(|known| known.member == member) {
                         let series = self.series.entry((member, by.member, topic)).or_default();
                         series.sent += 1;
-                        series.excuse_forgotten_runs(by.run);
-                        let has_backlog = series.expected.front().is_some_and(|it| it.position.0 < by.run);
                         series.expected.push_back(Expected {
                             position: (by.run, number),
                             is_certain,
                             exemption: None,
                             is_forwarded: to.len() > max_direct,
-                            has_backlog,
                             at: now,
                         });
                     }
@@ -196,7 +191,7 @@ impl Series {
         let mut messages: Vec<_> = self.expected.drain(..before).collect();
         // A later message of the same process has arrived, so its end explains no gap.
         for message in messages.iter_mut().filter(|message| message.position.0 == position.0) {
-            message.exemption.take_if(|it| *it != Exemption::ReceiverGone && *it != Exemption::ForgottenRun);
+            message.exemption.take_if(|it| *it != Exemption::ReceiverGone);
         }
         let is_expected = self.expected.front().is_some_and(|message| message.position == position);
         let next = if is_expected { self.expected.pop_front() } else { None };
@@ -210,16 +205,6 @@ impl Series {
         let before_raise = self.before_raise();
         self.raised.take_if(|(at, _)| next.is_some_and(|message| message.at > *at));
         Gap { from, topic, messages, next, missed, read_before, before_raise, rules: self.rules, between }
-    }
-
-    /// Excuses the unread messages of all runs but the last one, before the first message of this run is added.
-    fn excuse_forgotten_runs(&mut self, run: u32) {
-        let Some(previous) = self.expected.back().map(|it| it.position.0).filter(|&last| last < run) else {
-            return;
-        };
-        for message in self.expected.iter_mut().filter(|message| message.position.0 < previous) {
-            message.exemption.get_or_insert(Exemption::ForgottenRun);
-        }
     }
 
     fn before_raise(&self) -> u64 {
@@ -338,18 +323,13 @@ pub(super) fn wait(memory: &mut Backpressure, step: &MessageStep<'_>) -> Result<
         let path = Parties::Path { from: gap.from, to: step.by.member };
         for message in gap.with_next().filter(|message| message.is_certain) {
             let sender = MemberRun { member: gap.from, run: message.position.0 };
-            let is_about_count =
-                matches!(message.exemption, Some(Exemption::ForgottenRun | Exemption::DroppedFarewell));
+            let is_about_count = message.exemption == Some(Exemption::DroppedFarewell);
             let exemption = if message.exemption.is_some() && !is_about_count {
                 message.exemption
             } else if memory.paused.get(&step.by) >= Some(&message.at) {
                 Some(Exemption::LongPause)
             } else if memory.failed_leaves.contains(&sender) {
                 Some(Exemption::FailedLeave)
-            } else if message.has_backlog
-                && step.fault_among(&[Exemption::SlowReader], path, message.at).is_some()
-            {
-                Some(Exemption::InheritedBacklog)
             } else if step.views.had_relay(gap.from, step.by.member, message.at) {
                 step.loss_at_relay(message.at)
             } else if message.is_forwarded {

@@ -316,18 +316,6 @@ exemptions! {
         reason: "That member replaces all its connections, and the new ones overtake what is still on the old ones.",
         manual: "known-issues.md", "A member that learns that it was declared dead replaces all its connections, also to members that never believed that.",
     }
-    InheritedBacklog = "inherited-backlog" {
-        cause: "A slow reader with backpressure has unread messages of the sender's previous process.",
-        end: "It covers only what the next process sends before they are read.",
-        reason: "The new process starts with a full window, although the inbox still holds those messages.",
-        manual: "known-issues.md", "A publisher that restarts does not wait for a subscriber that still has unread messages of its previous process.",
-    }
-    ForgottenRun = "forgotten-run" {
-        cause: "The sender has restarted twice, and the reader has read nothing of it meanwhile.",
-        end: "It covers only the unread messages from before the first of those restarts.",
-        reason: "An inbox keeps the count of only one earlier process.",
-        manual: "known-issues.md", "`Missed` is too low if a sender restarts twice while a full inbox drops its messages.",
-    }
     DroppedFarewell = "dropped-farewell" {
         cause: "A datagram from the sender to the receiver was lost while the sender was leaving.",
         end: "It covers only the count of what that process has sent.",
