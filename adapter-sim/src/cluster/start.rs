@@ -114,17 +114,22 @@ impl Starter {
     }
 }
 
-/// The last snapshot of a member with its time, which outlives the process.
+/// The last snapshot of a member, which outlives the process.
 #[derive(Clone, Default)]
-pub(crate) struct StateFile(Rc<RefCell<Option<(Instant, Vec<u8>)>>>);
+pub(crate) struct StateFile(Rc<RefCell<Option<Saved>>>);
+
+struct Saved {
+    at: Instant,
+    snapshot: Vec<u8>,
+}
 
 impl StateFile {
     pub(crate) fn save(&self, node: &Node, now: Instant) {
-        self.0.replace(Some((now, node.snapshot())));
+        self.0.replace(Some(Saved { at: now, snapshot: node.snapshot() }));
     }
 
     pub(crate) fn save_if_due(&self, node: &Node, now: Instant) {
-        if self.0.borrow().as_ref().is_none_or(|(saved, _)| now.since(*saved) >= SAVE_INTERVAL) {
+        if self.0.borrow().as_ref().is_none_or(|saved| now.since(saved.at) >= SAVE_INTERVAL) {
             self.save(node, now);
         }
     }
@@ -132,7 +137,7 @@ impl StateFile {
     /// Returns the snapshot without the registers that belong to one process, such as its subscriptions.
     fn read(&self) -> Option<Vec<u8>> {
         let saved = self.0.borrow();
-        let snapshot = Snapshot::open(&saved.as_ref()?.1).ok()?;
+        let snapshot = Snapshot::open(&saved.as_ref()?.snapshot).ok()?;
         copy_snapshot(&snapshot, &snapshot.origin, |record| match record {
             Record::Register(own) if own.owner == snapshot.origin.name => !is_reserved(own.key),
             _ => true,

@@ -205,7 +205,7 @@ impl Draw {
         match self.load {
             Load::Light | Load::Bursts(_) => {}
             Load::Pressure if self.rng.chance(0.6) => {
-                (plan.kb_per_second, faults) = (self.pick(&[500, 1_000]), 0)
+                (plan.kb_per_second, faults) = (self.pick(&[500, 1_000]), 0);
             }
             Load::Pressure | Load::Repetition => {
                 (plan.latency_ms, plan.kb_per_second, faults) = (self.pick(&[30, 75, 120]), 0, 0);

@@ -41,7 +41,7 @@ enum Command {
         /// Count this known fault as a failure
         #[arg(long, value_name = "SWITCH", value_parser = parse_switch)]
         off: Vec<&'static str>,
-        /// Play only the plans that contain this text, such as Lock or ask_many
+        /// Play only the plans that contain this text, such as Lock or Broadcast
         #[arg(long, value_name = "TEXT")]
         with: Vec<String>,
         /// Number of plans to shrink for each law and switch

@@ -28,7 +28,7 @@ fn simpler(json: &Value) -> Vec<Value> {
     let mut all = Vec::new();
     match json {
         Value::Number(number) => {
-            all.extend(number.as_u64().filter(|it| *it > 1).map(|it| Value::from(it / 2)))
+            all.extend(number.as_u64().filter(|it| *it > 1).map(|it| Value::from(it / 2)));
         }
         Value::Array(items) => {
             for position in 0..items.len() {

@@ -30,9 +30,9 @@ impl<N: Number> Process<N> {
         for position in 0..step.count {
             let call = self.clone().call_once(step.clone(), position);
             if step.at_once {
-                tasks.push(self.handle.spawn(call))
+                tasks.push(self.handle.spawn(call));
             } else {
-                call.await
+                call.await;
             }
             self.sleep(step.gap_ms).await;
         }
@@ -169,7 +169,7 @@ impl<N: Number> Server<N> {
         let service = Service(Some(task));
         async move {
             let _service = service;
-            pending().await
+            pending::<()>().await;
         }
     }
 

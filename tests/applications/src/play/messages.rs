@@ -4,7 +4,7 @@ use applications::history::{self, Item, Message, Reader};
 use applications::plan::{self, How, Step, To};
 
 use super::adapter::Contact;
-use super::adapter::talk::{Dest, Loss, SubscribeOptions, TellError, WhenFull};
+use super::adapter::talk::{Dest, Loss, Stamp, SubscribeOptions, TellError, WhenFull};
 use super::millis;
 use super::process::{Number, Order, Process, Topic, kind, text};
 
@@ -109,7 +109,7 @@ impl<N: Number> Process<N> {
             while let Some(received) = subscription.receive().await {
                 let from = this.name_of(received.from);
                 let item = match received.value {
-                    Ok(order) => Item::Message(order.number.position(), received.stamp.map(|it| it.get())),
+                    Ok(order) => Item::Message(order.number.position(), received.stamp.map(Stamp::get)),
                     Err(Loss::Missed(count)) => Item::Missed { from, count },
                     Err(loss) => Item::Unreadable { from, why: loss.to_string() },
                 };

@@ -189,7 +189,7 @@ impl<N: Number> Process<N> {
         gauges.retain(|(_, value)| *value > 0);
         let view = View { values: self.read_values(), counters, gauges };
         self.history().processes[self.id].last_view = Some(view);
-        std::future::pending().await
+        std::future::pending::<()>().await;
     }
 
     async fn read_events(self, mut events: Events<Talk>) {

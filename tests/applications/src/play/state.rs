@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use applications::history::{Claim, Place, Write};
 use applications::plan;
 
-use super::adapter::talk::{OwnStore, StoreConfig};
+use super::adapter::talk::{Lease, OwnStore, StoreConfig};
 use super::millis;
 use super::process::{Number, Process, kind};
 
@@ -112,8 +112,7 @@ impl<N: Number> Process<N> {
             });
             let lease = locks.lock_within("leader", millis(applications::LOCK_WAIT_MS)).await;
             let now = self.now();
-            self.history().claims[claim].result =
-                Some((now, lease.as_ref().map(|it| it.token()).map_err(kind)));
+            self.history().claims[claim].result = Some((now, lease.as_ref().map(Lease::token).map_err(kind)));
             let Ok(lease) = lease else { return };
             self.history().claims[claim].held_until = now;
             let is_lost = lease.run(self.sleep(step.hold_ms)).await.is_err();
