@@ -303,9 +303,34 @@ impl Subscriptions {
 
     fn write(&self, node: &mut Node, now: Instant, register: usize) -> Result<(), RegisterError> {
         let flags = if register == 0 { FORWARDS } else { 0 };
-        node.set(now, REGISTERS[register], &encode(&self.local[register], flags))?;
+        self.set_register(node, now, REGISTERS[register], &encode(&self.local[register], flags))?;
         self.write_served(node, now, register);
         Ok(())
+    }
+
+    /// Like [`Node::set`], but the lists of served topics give up their room, because the limits belong to the program.
+    pub(crate) fn set_register(
+        &self,
+        node: &mut Node,
+        now: Instant,
+        key: &str,
+        value: &[u8],
+    ) -> Result<(), RegisterError> {
+        let written = node.set(now, key, value);
+        if written != Err(RegisterError::Full)
+            || SERVED.iter().all(|list| node.local().register(list).is_none())
+        {
+            return written;
+        }
+        for list in SERVED {
+            node.remove(now, list)?;
+        }
+        let written = node.set(now, key, value);
+        // Those that still fit return.
+        for register in 0..SERVED.len() {
+            self.write_served(node, now, register);
+        }
+        written
     }
 
     /// Lists the served topics of a register, if a topic that is not served has no flag there.

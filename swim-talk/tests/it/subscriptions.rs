@@ -81,3 +81,23 @@ fn a_member_whose_tags_leave_room_only_for_its_topics_still_serves_them() {
     run(&mut cluster, ms(10_000));
     assert_eq!(served(&mut cluster, nodes[1], 200), Vec::from_iter(0..200));
 }
+
+#[test]
+fn lists_of_served_topics_take_no_room_from_further_topics() {
+    // A member that serves all its topics has no lists.
+    for options in [SubscribeOptions::new(), SubscribeOptions::new().messages_only()] {
+        let (mut cluster, nodes, _) = cluster(4, 2);
+        let topics: Vec<TopicId> = (0..504).map(topic).collect();
+        cluster.with(nodes[0], |app, now| {
+            app.talk.open(now, &topics[..252], options).unwrap();
+            // Eight registers are for topics.
+            for tag in 0..56 {
+                app.talk.set(now, &format!("t{tag}"), b"v").unwrap();
+            }
+        });
+        run(&mut cluster, ms(3_000));
+        cluster
+            .with(nodes[0], |app, now| app.talk.open(now, &topics[252..], SubscribeOptions::new()).unwrap());
+        assert!(served(&mut cluster, nodes[1], 504).ends_with(&Vec::from_iter(252..504)));
+    }
+}
