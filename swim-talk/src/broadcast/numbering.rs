@@ -3,7 +3,7 @@
 //! | number | counts | receivers use it to |
 //! |---|---|---|
 //! | `number` | all broadcasts of this epoch | deliver in order, and fetch missing ones |
-//! | `count` | the broadcasts on one topic | report losses to the inboxes of that topic |
+//! | `count` | those of them on one topic | report losses to the inboxes of that topic |
 //! | `stamp` | on a Lamport clock | sort the broadcasts of all senders |
 //!
 //! # Stamps across restarts
@@ -41,10 +41,10 @@ pub(super) struct Numbering {
 impl Numbering {
     /// Returns the header of the next broadcast of this member.
     pub(super) fn next(&mut self, origin: Origin, topic: TopicKey, ids: Ids) -> BroadcastHeader {
-        // A running node can change its epoch, and the numbers then start again.
+        // A running node can change its epoch, and the numbers then start again. So do the counts, because receivers compare the
+        // two to find the topics of lost broadcasts.
         if self.epoch != origin.epoch {
-            self.epoch = origin.epoch;
-            self.number = 0;
+            *self = Self { clock: self.clock, epoch: origin.epoch, ..Self::default() };
         }
         self.number += 1;
         self.clock = self.clock.max(origin.epoch.saturating_mul(STAMPS_PER_EPOCH)).saturating_add(1);

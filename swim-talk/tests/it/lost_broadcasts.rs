@@ -3,7 +3,7 @@
 use sim::{Cluster, NodeId};
 use swim_talk::{Bytes, Delivery, InboxId, SubscribeOptions, TopicId};
 
-use crate::app::{App, Runs, addr, cluster, member, ms, run, run_until_whole};
+use crate::app::{App, Apps as _, Runs, addr, cluster, member, ms, run, run_until_whole};
 
 const BUSY: TopicId = TopicId::new("busy", "raw");
 const QUIET: TopicId = TopicId::new("quiet", "raw");
@@ -122,4 +122,26 @@ fn broadcasts_that_have_expired_before_a_member_started_are_not_reported() {
     members.broadcast([BUSY; 300]);
     run(&mut members.cluster, ms(20_000));
     assert_eq!(members.read(), [(300, 0), (0, 0), (0, 0)]);
+}
+
+#[test]
+fn a_lost_broadcast_is_reported_on_its_topic_after_its_sender_has_raised_its_epoch() {
+    for (epoch, is_raised) in [(9, false), (1, true)] {
+        let mut members = Members::new(0);
+        let Members { ref mut cluster, sender, .. } = members;
+        let restart = |cluster: &mut Cluster<App>, epoch| {
+            cluster.crash(sender);
+            cluster.restart(sender, |seed, now| member(0, epoch, false, &Runs::default(), seed, now));
+        };
+        restart(cluster, 5);
+        run(cluster, ms(3_000));
+        restart(cluster, epoch);
+        members.broadcast([QUIET]);
+        run(&mut members.cluster, ms(5_000));
+        assert_eq!(members.cluster.app(sender).talk.node().local().epoch().get() > epoch, is_raised);
+        members.broadcast([BUSY]);
+        members.read();
+        members.broadcast_while_cut_off([key(1)].into_iter().chain([QUIET; 256]));
+        assert_eq!(members.read()[2], (0, 1), "epoch {epoch}");
+    }
 }
