@@ -198,7 +198,7 @@ impl Broadcasts {
 
     /// Reports the lost broadcasts of an origin that no series of an inbox shows.
     fn report_unexplained(&mut self, cx: &mut Context, origin: Origin) {
-        let Some(unexplained) = self.store.take_unexplained(origin) else { return };
+        let Some(unexplained) = self.store.take_unexplained(cx.now, origin) else { return };
         let mut after_start = if unexplained.is_after_start { unexplained.count } else { 0 };
         let before_start = unexplained.count - after_start;
         if let Some(BeforeFirst { topic, parents, on_topic, on_others }) = unexplained.before_first {

@@ -9,6 +9,7 @@ use core::time::Duration;
 use bytes::Bytes;
 use swim_core::Instant;
 
+use super::BODY_MAX;
 use super::losses::{Circumstances, EXPLAIN_TIME, Tally, Unexplained};
 use super::progress::{Action, Candidate, GAP_TIMEOUT, Progress};
 use crate::header::{BroadcastHeader, Header, Origin, Payload, decode_topics};
@@ -157,9 +158,7 @@ impl Store {
 
     /// Returns whether another broadcast with a body of this length fits the share of an origin.
     pub(super) fn has_room(&self, origin: Origin, len: usize) -> bool {
-        // Its parent topics and its name take less than this, in bytes.
-        const IDS_MAX: usize = 1_024;
-        let size = size_of::<Stored>() + IDS_MAX + len;
+        let size = size_for(len);
         let fits =
             |record: &Record| record.count < COUNT_MAX / SHARES && record.bytes + size <= BYTES_MAX / SHARES;
         self.origins.get(&origin).is_none_or(fits)
@@ -380,17 +379,27 @@ impl Store {
     }
 
     /// Returns the lost broadcasts of an origin that no later one has explained.
-    pub(super) fn take_unexplained(&mut self, origin: Origin) -> Option<Box<Unexplained>> {
+    pub(super) fn take_unexplained(&mut self, now: Instant, origin: Origin) -> Option<Box<Unexplained>> {
+        let is_arriving = self.is_arriving(now, origin) || self.announced.contains_key(&origin);
         let record = self.origins.get_mut(&origin)?;
         let mut unexplained = record.tally.settle()?;
-        // Half of each limit, because the rest may still be on its way.
-        let fills_share = 2 * record.count >= COUNT_MAX / SHARES || 2 * record.bytes >= BYTES_MAX / SHARES;
+        // Half of each limit, if the rest may still be on its way. For all origins together, that is not known.
+        let factor = if is_arriving || record.progress.waits_until().is_some() { 2 } else { 1 };
+        let fills_share = factor * record.count >= COUNT_MAX / SHARES
+            || factor * record.bytes + size_for(BODY_MAX) > BYTES_MAX / SHARES;
         let is_full = 2 * self.all.len() >= COUNT_MAX || 2 * self.bytes >= BYTES_MAX;
         if !fills_share && !is_full {
             unexplained.before_first = None;
         }
         Some(unexplained)
     }
+}
+
+/// Returns the largest size of a stored broadcast with a body of this length, in bytes.
+fn size_for(len: usize) -> usize {
+    // Its parent topics and its name take less than this, in bytes.
+    const IDS_MAX: usize = 1_024;
+    size_of::<Stored>() + IDS_MAX + len
 }
 
 /// Returns the origins of the same sender with a lower epoch.

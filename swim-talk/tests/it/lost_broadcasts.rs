@@ -17,6 +17,7 @@ struct Members {
     sender: NodeId,
     reader: NodeId,
     inboxes: [InboxId; 3],
+    body: Bytes,
 }
 
 impl Members {
@@ -35,12 +36,13 @@ impl Members {
         };
         let inboxes = cluster.with(reader, open).unwrap();
         run(&mut cluster, ms(3_000));
-        Self { cluster, sender: nodes[0], reader, inboxes }
+        Self { cluster, sender: nodes[0], reader, inboxes, body: Bytes::new() }
     }
 
     fn broadcast(&mut self, topics: impl IntoIterator<Item = TopicId>) {
         for topic in topics {
-            self.cluster.with(self.sender, |app, now| app.talk.broadcast(now, topic, Bytes::new()).unwrap());
+            self.cluster
+                .with(self.sender, |app, now| app.talk.broadcast(now, topic, self.body.clone()).unwrap());
         }
         run(&mut self.cluster, ms(1_000));
     }
@@ -144,4 +146,19 @@ fn a_lost_broadcast_is_reported_on_its_topic_after_its_sender_has_raised_its_epo
         members.broadcast_while_cut_off([key(1)].into_iter().chain([QUIET; 256]));
         assert_eq!(members.read()[2], (0, 1), "epoch {epoch}");
     }
+}
+
+#[test]
+fn a_burst_that_members_store_whole_causes_no_report_of_expired_broadcasts() {
+    let mut members = Members::new(5);
+    members.broadcast_while_cut_off([QUIET; 200]);
+    assert_eq!(members.read(), [(0, 0), (200, 0), (0, 0)]);
+}
+
+#[test]
+fn the_lost_start_of_a_first_burst_of_long_broadcasts_is_reported() {
+    let mut members = Members::new(0);
+    members.body = vec![0; 64 * 1024].into();
+    members.broadcast_while_cut_off([BUSY; 20]);
+    assert_eq!(members.read(), [(15, 5), (0, 0), (0, 0)]);
 }
