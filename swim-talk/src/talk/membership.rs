@@ -56,7 +56,10 @@ impl Talk {
     /// See [`Node::set`]. Also [`RegisterError::Reserved`] for a key that starts with `talk/`.
     #[doc(alias = "tag")]
     pub fn set(&mut self, now: Instant, key: &str, value: &[u8]) -> Result<(), RegisterError> {
-        if is_reserved(key) { Err(RegisterError::Reserved) } else { self.cx.node.set(now, key, value) }
+        if is_reserved(key) {
+            return Err(RegisterError::Reserved);
+        }
+        self.cx.subscriptions.set_register(&mut self.cx.node, now, key, value)
     }
 
     /// Removes a register of this member; see [`Node::remove`].

@@ -101,3 +101,16 @@ fn lists_of_served_topics_take_no_room_from_further_topics() {
         assert!(served(&mut cluster, nodes[1], 504).ends_with(&Vec::from_iter(252..504)));
     }
 }
+
+#[test]
+fn lists_of_served_topics_take_no_room_from_tags() {
+    let (mut cluster, nodes, _) = cluster(4, 2);
+    let topics: Vec<TopicId> = (0..252).map(topic).collect();
+    cluster.with(nodes[0], |app, now| {
+        app.talk.open(now, &topics, SubscribeOptions::new().messages_only()).unwrap();
+        // Four registers are for topics.
+        for tag in 0..60 {
+            app.talk.set(now, &format!("t{tag}"), b"v").unwrap();
+        }
+    });
+}
