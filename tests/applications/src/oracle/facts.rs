@@ -200,7 +200,7 @@ impl Facts<'_> {
     /// Returns whether all members surely retain a broadcast for as long as a plan lasts.
     #[must_use]
     pub fn is_retained(&self, broadcast: &Message) -> bool {
-        // Manual: "ten minutes, 1 024 or 4 MiB; 25 % per sender"
+        // Manual: "ten minutes, 1 024 or 4 MiB; 25 % per sending process"
         let fits = |(count, bytes): (usize, f64), share: usize| {
             count * share <= 1_000 && bytes * share as f64 <= 4e6
         };
