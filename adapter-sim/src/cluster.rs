@@ -201,7 +201,12 @@ impl Cluster {
             self.sim.add(addr.clone(), |seed, now| start(addr, seed, now))
         } else {
             let node = self.sim.reserve(addr);
-            self.at(self.now() + self.start_after, move |cluster| cluster.restart(node));
+            self.at(self.now() + self.start_after, move |cluster| {
+                // The test may have started it earlier.
+                if cluster.machines().get(node).is_none() {
+                    cluster.restart(node);
+                }
+            });
             node
         };
         self.sim.open_ports(node);

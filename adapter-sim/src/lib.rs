@@ -46,11 +46,11 @@
 //!
 //! | by default | as in production |
 //! |---|---|
-//! | all other members are seeds | [`seeds`](Cluster::seeds), [`start_after`](Cluster::start_after) |
+//! | the seeds are all members that were spawned before a start | [`seeds`](Cluster::seeds), [`start_after`](Cluster::start_after) |
 //! | a process is as young as the run | [`uptime`](Cluster::uptime) |
 //! | a restart forgets peers and state channels | [`state_file`](Cluster::state_file) |
 //! | tasks outlive the program, and keep its member running | [`exits`](Cluster::exits) |
-//! | connections have no send buffer, and fall silent at a crash | [`Kernel::Linux`] |
+//! | connections have no send buffer, and a crash resets them | [`Kernel::Linux`] |
 //!
 //! These remain:
 //!
@@ -60,11 +60,12 @@
 //! * All members have one key, which authenticates but does not encrypt. They have no identities, and no initial registers except
 //!   the zone.
 //! * A member keeps its address, and resolves no host names.
-//! * Voters of locks have no file, and no host is suspended.
+//! * Voters of locks have no file, faults of the disk spare the state file, and no host is suspended.
 //! * There is no driver. So each message is written at once instead of in a batch, the number of connections is limited only by
 //!   `max_links`, and the driver's counters are 0.
 //! * A member does not log why it has ended or that it is lossy, and its metrics lack the name of the cluster.
-//! * At the end of its process, a member waits for its messages as long as [`Handle::leave`] does, even if no peer responds.
+//! * At the end of its process, a member releases its locks, and waits for its messages as long as [`Handle::leave`] does. Real
+//!   adapters may do less, so await `leave` there.
 //!
 //! # Sockets, files and clocks
 //!

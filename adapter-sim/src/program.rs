@@ -163,12 +163,10 @@ impl Program {
         } else if let Err(endless) = tasks.schedule(*now) {
             fail(failure, endless.into());
         }
-        if let (Some(file), Some(talk), false) = (&self.state_file, &self.talk, had_ended) {
-            if self.has_ended {
-                file.save(talk.node(), self.now);
-            } else {
-                file.save_if_due(talk.node(), self.now);
-            }
+        if let (Some(file), Some(talk), false) = (&self.state_file, &self.talk, had_ended)
+            && (self.has_ended || file.due() <= self.now)
+        {
+            file.save(talk.node(), self.now);
         }
         if self.exit.is_some() && self.main.get() == Main::Returned {
             self.begin_exit();
@@ -260,7 +258,8 @@ impl Machine for Program {
 
     fn poll_timeout(&self) -> Option<Instant> {
         let talk = self.talk.as_ref().filter(|_| !self.has_ended).and_then(|talk| talk.poll_timeout());
-        [talk, self.tasks.poll_timeout(), self.host.sockets.poll_timeout(self.now)]
+        let save = self.state_file.as_ref().filter(|_| !self.has_ended).map(StateFile::due);
+        [talk, save, self.tasks.poll_timeout(), self.host.sockets.poll_timeout(self.now)]
             .into_iter()
             .flatten()
             .min()

@@ -128,10 +128,9 @@ impl StateFile {
         self.0.replace(Some(Saved { at: now, snapshot: node.snapshot() }));
     }
 
-    pub(crate) fn save_if_due(&self, node: &Node, now: Instant) {
-        if self.0.borrow().as_ref().is_none_or(|saved| now.since(saved.at) >= SAVE_INTERVAL) {
-            self.save(node, now);
-        }
+    /// Returns the time of the next save.
+    pub(crate) fn due(&self) -> Instant {
+        self.0.borrow().as_ref().map_or(Instant::ZERO, |saved| saved.at + SAVE_INTERVAL)
     }
 
     /// Returns the snapshot without the registers that belong to one process, such as its subscriptions.
