@@ -6,8 +6,8 @@
 use adapter_sim::{Rng, Seed};
 
 use crate::plan::{
-    Call, End, Failure, Fault, FaultKind, How, Inbox, Lock, Member, Plan, Send, Serve, Step, Subscribe, To,
-    Way, WhenFull, Write, is_many,
+    Call, CallOption, End, Failure, Fault, FaultKind, How, Inbox, Lock, Member, Plan, Send, Serve, Step,
+    Subscribe, To, Way, WhenFull, Write, is_many,
 };
 
 const NAMES: [&str; 4] = ["a", "b", "c", "d"];
@@ -78,10 +78,11 @@ impl Plan {
     pub fn draw(seed: u64) -> Self {
         let mut draw = Draw::new(seed);
         loop {
-            let plan = Self { schedule: seed, ..draw.plan() };
+            let mut plan = Self { schedule: seed, ..draw.plan() };
             // Costly plans are rarer in proportion, or a few of them would take most of the time.
             let affordable = if matches!(draw.load, Load::Light | Load::Bursts(_)) { 15e6 } else { 300e6 };
             if draw.rng.chance((affordable / plan.bytes()).min(1.0)) {
+                draw.add_rare_options(&mut plan);
                 return plan;
             }
         }
@@ -219,6 +220,35 @@ impl Draw {
         }
         plan.faults = (0..faults).map(|_| self.fault(count)).collect();
         plan
+    }
+
+    /// Adds the options that change neither the shape of a plan nor its cost.
+    fn add_rare_options(&mut self, plan: &mut Plan) {
+        use CallOption::{
+            Acks, Idempotent, IgnoreFailures, KeepOrder, MaxCrashes, ProtectLongJobs, WaitForHandler,
+        };
+        let chance = self.options;
+        plan.forwards = self.rng.chance(chance / 2.0);
+        for member in &mut plan.members {
+            member.other_zone = self.rng.chance(chance / 2.0);
+            for step in &mut member.steps {
+                let step = if let Step::Spawn(inner) = step { &mut **inner } else { step };
+                match step {
+                    _ if !self.rng.chance(chance + 0.1) => {}
+                    Step::Call(call) => {
+                        let wait = WaitForHandler(self.pick(&[0, 10_000]));
+                        let all =
+                            [Acks, Idempotent, IgnoreFailures, KeepOrder, MaxCrashes, ProtectLongJobs, wait];
+                        call.option = Some(self.pick(&all));
+                    }
+                    Step::OpenStore => *step = Step::StoresReady,
+                    Step::WriteKeys(write) => write.expires_ms = 2_000,
+                    Step::WriteChannels(write) => write.shares = true,
+                    Step::Lock(lock) => lock.tries = true,
+                    _ => {}
+                }
+            }
+        }
     }
 
     fn crowd_steps(&mut self) -> Vec<Step> {
@@ -366,10 +396,10 @@ impl Draw {
             Subject::Calls | Subject::Streams => self.call(role),
             Subject::KeyValues => Step::WriteKeys(self.write(role, MB)),
             Subject::Channels => Step::WriteChannels(self.write(role, 500)),
-            Subject::Locks if role.is_steady => Step::Lock(Lock { times: 1, hold_ms: 15_000 }),
+            Subject::Locks if role.is_steady => Step::Lock(Lock { times: 1, hold_ms: 15_000, tries: false }),
             Subject::Locks => {
                 let (times, hold_ms) = self.pick(&[(1, 100), (1, 15_000), (3, 1_000), (20, 100), (200, 20)]);
-                Step::Lock(Lock { times, hold_ms })
+                Step::Lock(Lock { times, hold_ms, tries: false })
             }
         }
     }
@@ -453,6 +483,7 @@ impl Draw {
             keep_trying,
             run_to_end: self.rng.chance(self.options),
             drop_ms: self.sometimes(self.options + 0.05, &[5, 20, 100, 2_000]),
+            option: None,
         };
         if role.subject == Subject::Streams {
             (call.ask_many, call.gap_ms) = (true, 0);
@@ -471,7 +502,7 @@ impl Draw {
         let Burst { count, bytes, gap_ms } = self.burst(role, bytes_max);
         let count = if role.subject == Subject::Channels { count.min(50) } else { count };
         let more_keys = self.pick(&[0, 3, count.min(50) - 1, count.min(50) - 1]);
-        Write { count, more_keys, bytes, gap_ms, removes: self.rng.chance(self.options) }
+        Write { count, more_keys, bytes, gap_ms, removes: self.rng.chance(self.options), ..Write::default() }
     }
 
     fn to(&mut self, role: Role) -> Option<To> {

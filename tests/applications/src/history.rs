@@ -15,6 +15,7 @@ pub struct History {
     pub calls: Vec<Call>,
     pub handlers: Vec<Handler>,
     pub writes: Vec<Write>,
+    pub readings: Vec<Reading>,
     pub claims: Vec<Claim>,
     /// Flushes and leaves, in the order of their starts.
     pub flushes: Vec<Flush>,
@@ -167,6 +168,7 @@ pub enum Place {
 pub struct Write {
     pub process: usize,
     pub place: Place,
+    /// Set if it leaves no value in the end: it is a removal, or expires.
     pub is_removal: bool,
     pub bytes: u32,
     pub at: f64,
@@ -174,9 +176,19 @@ pub struct Write {
     pub seen: BTreeMap<usize, f64>,
 }
 
+/// What a process has read when `stores_ready` has succeeded.
+#[derive(Debug)]
+pub struct Reading {
+    pub process: usize,
+    pub began: f64,
+    pub at: f64,
+    pub values: BTreeMap<Place, usize>,
+}
+
 #[derive(Debug)]
 pub struct Claim {
     pub process: usize,
+    pub is_try: bool,
     pub began: f64,
     /// The time of the grant with its token, or of the error.
     pub result: Option<(f64, Result<u64, String>)>,
@@ -301,6 +313,7 @@ impl fmt::Display for History {
         list(f, &self.calls)?;
         list(f, &self.handlers)?;
         list(f, &self.writes)?;
+        list(f, &self.readings)?;
         list(f, &self.claims)?;
         list(f, &self.flushes)?;
         write!(f, "end at {:.6} s, panic {:?}", self.end, self.panic)

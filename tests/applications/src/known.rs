@@ -2,7 +2,7 @@
 //!
 //! A switch names its trigger as narrowly as the applications can see it. `known/NAME.json` is a plan that shows the fault.
 
-use crate::history::{Call, Inbox, Message, Place, Reply, Write};
+use crate::history::{Call, Inbox, Item, Message, Place, Reply, Write};
 use crate::oracle::{Facts, Law, Subject, Violation};
 use crate::plan::{To, is_many};
 
@@ -18,8 +18,10 @@ pub struct Switch {
 /// Recognises the subject of a violation.
 enum Trigger {
     Inbox(fn(&Facts<'_>, &Inbox, &str) -> bool),
-    /// It has to hold for one of the messages.
+    /// It has to hold for as many messages as are unexplained.
     Message(fn(&Facts<'_>, &Inbox, &Message) -> bool),
+    /// For two messages in the wrong order.
+    Pair(fn(&Facts<'_>, &Inbox, [&Message; 2]) -> bool),
     Call(fn(&Facts<'_>, &Call) -> bool),
     Write(fn(&Facts<'_>, &Write) -> bool),
     /// For the sender, caller, writer or claimant, and the time at which it has acted.
@@ -38,27 +40,32 @@ impl Switch {
             (Trigger::Inbox(is), Subject::Messages { inbox, sender, .. }) => {
                 is(facts, &history.inboxes[*inbox], sender)
             }
-            (Trigger::Message(is), Subject::Messages { inbox, messages, .. }) => messages
-                .iter()
-                .any(|&message| is(facts, &history.inboxes[*inbox], &history.messages[message])),
+            (Trigger::Message(is), Subject::Messages { inbox, messages, unexplained, .. }) => {
+                let inbox = &history.inboxes[*inbox];
+                messages.iter().filter(|&&it| is(facts, inbox, &history.messages[it])).count() >= *unexplained
+            }
+            (Trigger::Pair(is), Subject::Messages { inbox, messages, .. }) => {
+                let pair = [messages[0], messages[1]].map(|message| &history.messages[message]);
+                is(facts, &history.inboxes[*inbox], pair)
+            }
             (Trigger::Call(is), Subject::Call(call)) => is(facts, &history.calls[*call]),
             (Trigger::Write(is), Subject::Write { write, .. }) => is(facts, &history.writes[*write]),
-            (Trigger::Process(is), subject) => match subject {
-                Subject::Messages { messages, .. } => messages
-                    .iter()
-                    .any(|&it| is(facts, history.messages[it].process, history.messages[it].began)),
-                Subject::Call(call) => is(facts, history.calls[*call].process, history.calls[*call].began),
-                Subject::Write { write, .. } => {
-                    is(facts, history.writes[*write].process, history.writes[*write].at)
-                }
-                Subject::Claim(claim) => {
-                    is(facts, history.claims[*claim].process, history.claims[*claim].began)
-                }
-                Subject::Flush(flush) => {
-                    is(facts, history.flushes[*flush].process, history.flushes[*flush].began)
-                }
-                Subject::Run => false,
-            },
+            (Trigger::Process(is), Subject::Messages { messages, unexplained, .. }) => {
+                let messages = messages.iter().map(|&message| &history.messages[message]);
+                messages.filter(|message| is(facts, message.process, message.began)).count() >= *unexplained
+            }
+            (Trigger::Process(is), Subject::Send(message)) => {
+                is(facts, history.messages[*message].process, history.messages[*message].began)
+            }
+            (Trigger::Process(is), Subject::Call(call)) => {
+                is(facts, history.calls[*call].process, history.calls[*call].began)
+            }
+            (Trigger::Process(is), Subject::Write { write, .. }) => {
+                is(facts, history.writes[*write].process, history.writes[*write].at)
+            }
+            (Trigger::Process(is), Subject::Claim(claim)) => {
+                is(facts, history.claims[*claim].process, history.claims[*claim].began)
+            }
             _ => false,
         }
     }
@@ -73,28 +80,55 @@ pub const SWITCHES: &[Switch] = &[
         trigger: Trigger::Message(|facts, _, message| {
             let mut leaves =
                 facts.history.flushes.iter().filter(|it| it.is_leave && it.process == message.process);
-            message.is_broadcast() && leaves.any(|leave| matches!(leave.result, Some((_, Err(_)))))
+            // The end of `main` has no result, but its leave gives up after 4 s at the earliest.
+            let sender = facts.process(message.process);
+            let is_slow =
+                sender.ending.zip(sender.ended).is_some_and(|(ending, ended)| ended - ending >= 4.0);
+            message.is_broadcast()
+                && (is_slow || leaves.any(|leave| matches!(leave.result, Some((_, Err(_))))))
         }),
     },
     Switch {
         name: "N7",
         fault: "A broadcast follows one of its sender's next run, if the member learns of it only afterwards.",
         laws: &[Law::Order],
+        trigger: Trigger::Pair(|facts, inbox, [first, second]| {
+            let is_live = inbox.opened < first.began.max(second.began) + facts.settle;
+            first.is_broadcast() && first.process != second.process && is_live
+        }),
+    },
+    Switch {
+        name: "N8",
+        fault: "The last broadcasts of a process cause no `Missed` if none of them is retained.",
+        laws: &[Law::Accounted],
         trigger: Trigger::Message(|facts, inbox, message| {
-            let is_live = inbox.opened < message.began + facts.settle;
-            message.is_broadcast() && is_rerun(facts, message.process) && is_live
+            let is_later = |(_, item): &(f64, Item)| {
+                matches!(item, Item::Message(read, Some(_)) if facts.history.messages[*read].process == message.process
+                    && facts.history.messages[*read].began > message.began)
+            };
+            message.is_broadcast()
+                && !facts.is_retained(message)
+                && !inbox.items.iter().any(is_later)
+                && facts.history.bytes_sent() > 4e6
         }),
     },
     Switch {
         name: "L9",
         fault: "A message of a compatible type is unreadable if its sender has left, or is reached through a relay.",
         laws: &[Law::Readable],
-        trigger: Trigger::Inbox(|facts, _, _| has_two_versions(facts)),
+        trigger: Trigger::Inbox(|facts, inbox, _| {
+            let own = facts.member(facts.name(inbox.process)).newer_types;
+            // A service has one counter for all senders.
+            facts.history.messages.iter().any(|message| {
+                let is_away = !facts.stays(message.process) || !facts.is_calm();
+                is_away && facts.member(facts.name(message.process)).newer_types != own
+            })
+        }),
     },
     Switch {
         name: "R7",
         fault: "A seed that has not joined completes the join of another member.",
-        laws: &[Law::Accounted, Law::Lossless, Law::Durable, Law::Answered],
+        laws: &[Law::Accepted, Law::Accounted, Law::Lossless, Law::Durable, Law::Current, Law::Answered],
         trigger: Trigger::Process(|facts, process, time| {
             let (own, seeds) = (facts.process(process), facts.plan.seed_names());
             let is_seed = |name| seeds.contains(name) || facts.member(&own.name).state_file;
@@ -135,7 +169,9 @@ pub const SWITCHES: &[Switch] = &[
             let mut others =
                 facts.history.processes.iter().enumerate().filter(|(other, _)| *other != write.process);
             matches!(write.place, Place::Channel(_))
-                && others.any(|(_, it)| it.ended.is_some_and(|at| at > write.at))
+                && others.any(|(_, it)| {
+                    it.ended > Some(write.at) && it.ending < facts.process(write.process).ended
+                })
         }),
     },
     Switch {
@@ -203,24 +239,31 @@ pub const SWITCHES: &[Switch] = &[
         fault: "Long messages fill all send queues, which drop the messages of locks and of backpressure.",
         laws: &[Law::Kept, Law::Granted, Law::Fair, Law::Lossless],
         trigger: Trigger::Process(|facts, _, _| {
-            facts.history.bytes_sent() * facts.plan.names().len() as f64 > 60e6
+            // Only a slow link keeps the queues full for long enough, and they may be those of a voter or of the subscriber.
+            let sent = |process: usize| -> f64 {
+                let messages = facts.history.messages.iter().filter(|message| message.process == process);
+                messages.map(|message| f64::from(message.bytes)).sum()
+            };
+            let receivers = (facts.plan.names().len() - 1) as f64;
+            facts.plan.kb_per_second > 0
+                && (0..facts.history.processes.len()).any(|it| sent(it) * receivers > 60e6)
         }),
     },
     Switch {
         name: "B6",
         fault: "A waiter loses its place to others that are nearer to the voters.",
         laws: &[Law::Fair],
-        trigger: Trigger::Process(|facts, _, _| facts.round_trip > 0.01),
+        trigger: Trigger::Process(|facts, process, _| {
+            // A voter is near to itself.
+            facts.plan.latency_ms > 0
+                || facts.plan.members.iter().any(|member| member.far_ms > 0)
+                    && !facts.plan.voters().iter().all(|voter| voter == facts.name(process))
+        }),
     },
 ];
 
 fn is_rerun(facts: &Facts<'_>, process: usize) -> bool {
     facts.runs_of(facts.name(process)).next() != Some(process)
-}
-
-fn has_two_versions(facts: &Facts<'_>) -> bool {
-    let members = &facts.plan.members;
-    members.iter().any(|member| member.newer_types != members[0].newer_types)
 }
 
 /// Returns whether a call has found no handler in spite of `keep_trying`.

@@ -32,6 +32,8 @@ pub use crate::plan::Plan;
 /// The lease of locks, and the time for which a member waits for one.
 pub const LEASE_MS: u32 = 4_000;
 pub const LOCK_WAIT_MS: u32 = 60_000;
+/// Seconds within which a missing broadcast is noticed, and fetched or given up.
+pub const BROADCAST_REPAIR: f64 = 30.0;
 
 /// The result of a plan.
 pub struct Outcome {

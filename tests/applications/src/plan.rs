@@ -36,6 +36,8 @@ records! {
         pub seeds: Vec<String>,
         /// Whether the first three members vote on locks. Otherwise the first one does.
         pub three_voters: bool,
+        /// Whether a message to more than two members is forwarded, as it is to more than 64 by default.
+        pub forwards: bool,
         pub members: Vec<Member>,
         pub faults: Vec<Fault>,
     }
@@ -50,6 +52,8 @@ records! {
         pub far_ms: u32,
         /// Age of its first process.
         pub uptime_days: u32,
+        /// Whether it is in another zone than the rest.
+        pub other_zone: bool,
         pub state_file: bool,
         pub long_messages: bool,
         /// Whether its types are a compatible, later version.
@@ -127,23 +131,31 @@ records! {
         pub timeout_ms: u32,
         pub keep_trying: bool,
         pub run_to_end: bool,
+        pub option: Option<CallOption>,
         /// Time after which the caller drops the call; 0 for never.
         pub drop_ms: u32,
     }
 
-    /// Writes to key-values or state channels. Each member has its own keys and channels.
+    /// Writes to key-values or state channels.
     pub struct Write {
         pub count: u32,
         /// Number of further keys that the writes take in turns.
         pub more_keys: u32,
         pub bytes: u32,
         pub gap_ms: u32,
+        /// Whether the second half of the writes are removals.
         pub removes: bool,
+        /// Time after which a key expires; 0 for never.
+        pub expires_ms: u32,
+        /// Whether all members write the same channels. Otherwise each has its own.
+        pub shares: bool,
     }
 
     pub struct Lock {
         pub times: u32,
         pub hold_ms: u32,
+        /// Whether it takes the lock only if that is free.
+        pub tries: bool,
     }
 
     pub struct Fault {
@@ -165,6 +177,7 @@ choices! {
         Send(Send),
         Call(Call),
         OpenStore,
+        StoresReady,
         WriteKeys(Write),
         WriteChannels(Write),
         Lock(Lock),
@@ -200,6 +213,18 @@ choices! {
         Stream,
         /// `requests`, `Incoming::answers` and `Incoming::end`.
         Parts,
+    }
+
+    pub enum CallOption {
+        Acks,
+        Idempotent,
+        IgnoreFailures,
+        KeepOrder,
+        /// With 1.
+        MaxCrashes,
+        ProtectLongJobs,
+        /// With these milliseconds.
+        WaitForHandler(u32),
     }
 
     pub enum Failure {
@@ -346,6 +371,12 @@ impl Serve {
 }
 
 impl Call {
+    /// Returns whether its handler may run more than once.
+    #[must_use]
+    pub fn is_idempotent(&self) -> bool {
+        self.keep_trying || self.option == Some(CallOption::Idempotent)
+    }
+
     /// Returns its timeout in milliseconds.
     #[must_use]
     pub fn timeout(&self) -> u32 {

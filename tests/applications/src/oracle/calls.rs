@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::facts::{INBOX, OVERHEAD, Sent};
 use super::{Facts, Law, Subject, Verdict};
 use crate::history::{Call, CallEnd, Handler, Inbox, Job, Reply, seconds};
-use crate::plan::{Serve, To, Way, is_many};
+use crate::plan::{CallOption, Serve, To, Way, is_many};
 
 /// A call with the handlers that have started for it.
 struct Calling<'a> {
@@ -22,7 +22,7 @@ pub(super) fn judge(facts: &Facts<'_>, verdict: &mut Verdict) {
         let calling = Calling { facts, number, call, handlers };
         calling.judge_starts(verdict);
         calling.judge_responses(verdict);
-        if facts.is_calm() {
+        if facts.is_calm_until(calling.deadline() + facts.settle) {
             calling.judge_progress(verdict);
             calling.judge_handlers(verdict);
             calling.judge_pace(verdict);
@@ -41,7 +41,7 @@ impl Calling<'_> {
         let members: BTreeSet<&str> = self.handlers.iter().map(|handler| self.member_of(handler)).collect();
         let most = if is_many(step.to.as_ref()) { members.len() } else { 1 };
         // Manual: "the handler starts at most once, unless `idempotent`"
-        if !step.keep_trying {
+        if !step.is_idempotent() {
             let count = self.handlers.len();
             verdict.demand(Law::AtMostOnce, count <= most, || {
                 self.violation(&format!("has started {count} handlers"))
@@ -221,7 +221,17 @@ impl Calling<'_> {
         let (lasting, ending): (Vec<&Inbox>, Vec<&Inbox>) =
             services.iter().filter(|inbox| !is_gone(inbox)).partition(|inbox| closed(inbox) > end + needed);
 
-        let must_succeed = if step.keep_trying && matches!(step.to, None | Some(To::Owner | To::Named(_))) {
+        // Manual: "If a forwarder's queue to that caller is full, the call fails with `Refused`."
+        let is_forwarded = facts.has_forwarders() && is_many(step.to.as_ref());
+        if is_forwarded
+            && (facts.plan.bytes() > facts.queue_limit()
+                || facts.history.processes.iter().any(|it| it.ending.is_some()))
+        {
+            return;
+        }
+        let is_patient = step.keep_trying
+            && !matches!(step.option, Some(CallOption::MaxCrashes | CallOption::WaitForHandler(_)));
+        let must_succeed = if is_patient && matches!(step.to, None | Some(To::Owner | To::Named(_))) {
             // Manual: "An idempotent call is not retried after `Refused`, after a partial response, or at a named member that was
             // declared dead."
             // Manual: "So the call fails with `Lost` once three processes have died with its request"

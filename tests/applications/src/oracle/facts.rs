@@ -17,6 +17,8 @@ pub(super) const OVERHEAD: f64 = 200.0;
 const AFTERMATH: f64 = 75.0;
 /// Seconds within which a member that has started before its seed tries again.
 const JOIN_RETRY: f64 = 35.0;
+/// Seconds within which a receiver learns that the last messages were lost.
+const REPORT_TIME: f64 = 10.0;
 
 /// A plan with its history.
 pub struct Facts<'a> {
@@ -26,6 +28,8 @@ pub struct Facts<'a> {
     pub round_trip: f64,
     /// Seconds within which all members learn of a join, a leave or a subscription.
     pub settle: f64,
+    /// Seconds within which all bytes of the plan arrive, and their losses are reported.
+    pub(super) transit: f64,
     /// The first process that is a seed, and runs until the end. Without it, the members may form several clusters.
     root: Option<usize>,
     members: BTreeMap<String, &'a Member>,
@@ -48,7 +52,10 @@ impl<'a> Facts<'a> {
             *bytes += f64::from(message.bytes) + OVERHEAD;
         }
         // Manual: "A message can be lost silently just after subscribing"
-        Self { plan, history, round_trip, settle: 1.5 + 10.0 * round_trip, root, members, broadcasts }
+        let settle = 1.5 + 10.0 * round_trip;
+        let mut facts = Self { plan, history, round_trip, settle, transit: 0.0, root, members, broadcasts };
+        facts.transit = REPORT_TIME + settle + facts.transfer_time(plan.bytes());
+        facts
     }
 
     #[must_use]
@@ -153,6 +160,16 @@ impl Facts<'_> {
         })
     }
 
+    /// Returns whether no fault has begun by this time.
+    pub(super) fn is_calm_until(&self, time: f64) -> bool {
+        self.is_calm_during(0.0, time)
+    }
+
+    /// Returns whether a message to all members travels through some of them.
+    pub(super) fn has_forwarders(&self) -> bool {
+        self.members.len() > if self.plan.forwards { 2 } else { 64 }
+    }
+
     /// Returns whether one of two processes has declared the other one dead.
     #[must_use]
     pub fn has_death(&self, one: usize, other: usize) -> bool {
@@ -160,13 +177,15 @@ impl Facts<'_> {
             || self.process(other).declared_dead.contains(self.name(one))
     }
 
-    /// Returns whether no fault can have broken or stalled the connection between two processes. Packet loss does neither.
+    /// Returns whether no fault can have broken or stalled the connection between two processes. Packet loss and a short
+    /// pause do neither.
     pub(super) fn is_connected(&self, one: usize, other: usize) -> bool {
         let is_party = |name: &String| name == self.name(one) || name == self.name(other);
         let mut faults = self.plan.faults.iter();
         !self.has_death(one, other)
             && !faults.any(|fault| match &fault.kind {
                 Some(FaultKind::Loss(_)) => false,
+                Some(FaultKind::Pause) if fault.for_ms <= 1_000 => false,
                 Some(FaultKind::CutFrom(peer)) => is_party(&fault.member) && is_party(peer),
                 _ => is_party(&fault.member),
             })

@@ -1,8 +1,8 @@
 //! The laws of locks.
 
 use super::{Facts, Law, Subject, Verdict};
-use crate::LEASE_MS;
 use crate::history::{Claim, seconds};
+use crate::{LEASE_MS, LOCK_WAIT_MS};
 
 /// Returns the time and the token of a claim's grant.
 fn grant(claim: &Claim) -> Option<(f64, u64)> {
@@ -34,15 +34,23 @@ pub(super) fn judge(facts: &Facts<'_>, verdict: &mut Verdict) {
     // Manual: "A majority of the voters responds."
     let voters = facts.plan.voters();
     let voters: Vec<usize> = voters.iter().flat_map(|name| facts.runs_of(name)).collect();
-    if !facts.is_calm() || !voters.iter().all(|&voter| facts.stays(voter)) {
-        return;
-    }
+    let are_voters_up =
+        |until: f64| facts.is_calm_until(until) && voters.iter().all(|&it| until < facts.ending(it));
     // Manual: "The very first grant requires all voters to run together for one lease"
     let ready = voters.iter().map(|&voter| facts.since(voter)).fold(0.0, f64::max) + 2.0 * seconds(LEASE_MS);
     for (number, claim) in claims.iter().enumerate() {
         let Some((end, result)) = &claim.result else { continue };
         // Manual: "its waiting claims fail with `Leaving`"
         if facts.ending(claim.process) <= *end {
+            continue;
+        }
+        // Manual: "**A try** is a claim with a zero timeout"
+        let has_given_up =
+            result.is_err() && !claim.is_try && end - claim.began < seconds(LOCK_WAIT_MS) - 0.001;
+        verdict.demand(Law::Granted, !has_given_up, || {
+            violation(number, format!("has failed early: {result:?}"))
+        });
+        if !are_voters_up(end.max(claim.held_until) + seconds(LEASE_MS)) {
             continue;
         }
         // Manual: "A handler still running after the leave loses its lease"

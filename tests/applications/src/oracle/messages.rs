@@ -4,8 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::facts::{INBOX, OVERHEAD, Sent, WINDOW};
 use super::{Facts, Law, Subject, Verdict};
-use crate::history::{Inbox, Item, Job, Message};
-use crate::plan::{How, To, is_many};
+use crate::BROADCAST_REPAIR;
+use crate::history::{Inbox, Item, Job, Message, seconds};
+use crate::plan::{How, Serve, To, is_many};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Reach {
@@ -54,6 +55,51 @@ pub(super) fn judge(facts: &Facts<'_>, verdict: &mut Verdict) {
         }
     }
     judge_single_receivers(facts, verdict);
+    for process in 0..history.processes.len() {
+        judge_refusals(facts, process, verdict);
+    }
+}
+
+fn judge_refusals(facts: &Facts<'_>, process: usize, verdict: &mut Verdict) {
+    let history = facts.history;
+    let mut backlogs = None;
+    for (number, message) in history.messages.iter().enumerate().filter(|(_, it)| it.process == process) {
+        let Some((at, Err(error))) = &message.result else { continue };
+        let has_cause = match error.as_str() {
+            // Manual: "After this step, messages, broadcasts and writes fail with `Leaving`"
+            "Leaving" => facts.ending(process) <= *at,
+            // Manual: "`tell` returns `Full`; subscribers get `Missed`; responses wait"
+            // Manual: "`tell` and `broadcast` return `Full` once 4 MiB are queued. At most 256 broadcasts can wait."
+            // Manual: "while a subscriber applies backpressure"
+            "Full" => {
+                let backlogs = backlogs.get_or_insert_with(|| facts.backlogs(process, |_| true));
+                let streams =
+                    |inbox: &Inbox| inbox.process == process && inbox.service().is_some_and(Serve::streams);
+                message.how.is_some()
+                    && (!facts.is_calm_until(*at)
+                        || backlogs[&Sent::Message(number)] > facts.queue_limit()
+                        || message.is_joining && number >= 256
+                        || history.inboxes.iter().any(|inbox| inbox.options().waits() || streams(inbox)))
+            }
+            // Manual: "The member is not alive, or does not exchange messages."
+            // Manual: "The member could not be reached a moment ago."
+            "UnknownMember" | "Unreachable" => {
+                let is_known = |run: usize| facts.since(run) <= *at && facts.stays(run);
+                let has_receiver = match &message.how {
+                    Some(How::Tell(Some(To::Named(name)))) => facts.runs_of(name).any(is_known),
+                    _ => (0..history.processes.len()).all(|other| other == process || facts.stays(other)),
+                };
+                !has_receiver || !facts.is_calm_until(*at) || !facts.is_in_cluster(process, *at)
+            }
+            _ => false,
+        };
+        verdict.demand(Law::Accepted, has_cause, || {
+            (
+                Subject::Send(number),
+                format!("message {number} of {} has failed with {error}", facts.describe(process)),
+            )
+        });
+    }
 }
 
 /// A message for one member reaches one process, and a job runs once in each.
@@ -79,7 +125,7 @@ fn judge_single_receivers(facts: &Facts<'_>, verdict: &mut Verdict) {
         verdict.demand(Law::Once, (is_first_receiver || !is_for_one) && is_first_run, || {
             let sender = facts.name(message.process).into();
             let text = format!("message {number} has arrived again, at {}", facts.describe(process));
-            (Subject::Messages { inbox, sender, messages: vec![number] }, text)
+            (Subject::Messages { inbox, sender, messages: vec![number], unexplained: 1 }, text)
         });
     }
 }
@@ -92,7 +138,7 @@ impl Reading<'_> {
             let is_right = seen.insert(number) && self.addressed.binary_search(&number).is_ok();
             let sender = self.facts.name(self.message(number).process);
             verdict.demand(Law::Once, is_right, || {
-                self.violation(sender, vec![number], "should not have delivered")
+                self.violation(sender, vec![number], 1, "should not have delivered")
             });
         }
     }
@@ -103,7 +149,7 @@ impl Reading<'_> {
         let sent: Vec<usize> = self.addressed.iter().copied().filter(is_of_sender).collect();
         let (missed, unreadable) = self.reported(sender);
         verdict.demand(Law::Readable, unreadable.is_empty(), || {
-            self.violation(sender, vec![], &format!("has found a message unreadable ({})", unreadable[0]))
+            self.violation(sender, vec![], 0, &format!("has found a message unreadable ({})", unreadable[0]))
         });
         let reported = missed + unreadable.len() as u64;
 
@@ -119,7 +165,8 @@ impl Reading<'_> {
             let broadcasts = lost.iter().filter(|&&number| self.message(number).is_broadcast()).count();
             let least = (lost.len() - broadcasts + broadcasts.min(1)) as u64;
             verdict.demand(Law::Accounted, reported >= least, || {
-                self.violation(sender, lost.clone(), &format!("has reported {reported} as missed, and lacks"))
+                let what = format!("has reported {reported} as missed, and lacks");
+                self.violation(sender, lost, usize::try_from(least - reported).expect("at most all"), &what)
             });
             if reported >= least && unreadable.is_empty() {
                 self.judge_lossless(sender, &owed, &delivered, verdict);
@@ -136,11 +183,8 @@ impl Reading<'_> {
             let lost =
                 sent.iter().filter(|it| !delivered.contains(it) && !self.was_read_earlier(**it)).count();
             verdict.demand(Law::TrueMissed, missed <= lost as u64, || {
-                self.violation(
-                    sender,
-                    vec![],
-                    &format!("has reported {missed} as missed, and lacks only {lost} messages"),
-                )
+                let what = format!("has reported {missed} as missed, and lacks only {lost} messages");
+                self.violation(sender, vec![], 0, &what)
             });
         }
     }
@@ -168,7 +212,7 @@ impl Reading<'_> {
         if !safe.is_empty() {
             safe.retain(|number| !delivered.contains(number));
             verdict.demand(Law::Lossless, safe.is_empty(), || {
-                self.violation(sender, safe.clone(), "has missed")
+                self.violation(sender, safe.clone(), safe.len(), "has missed")
             });
         }
     }
@@ -186,8 +230,11 @@ impl Reading<'_> {
             // Manual: "A message can be overtaken if its connection breaks or it is relayed."
             // Manual: "A new subscription that combines already subscribed topics is ordered only after the sender's backlog has
             // drained"
-            let is_by_topic =
-                coalesces || !facts.is_connected(message.process, self.inbox.process) || self.has_twin();
+            // Manual: "The same holds if its topic has over 64 receivers and the other topic has different ones."
+            let is_by_topic = facts.has_forwarders()
+                || coalesces
+                || !facts.is_connected(message.process, self.inbox.process)
+                || self.has_twin();
             // Manual: "Broadcasts and calls are not ordered relative to `tell` and `publish`."
             // Manual: "`publish` and a `tell` to selected members can overtake each other on one topic, with `coalesce`"
             let is_selected =
@@ -207,12 +254,18 @@ impl Reading<'_> {
                 } else {
                     "has stamps that do not rise for"
                 };
-                self.violation(sender, vec![earlier, number], what)
+                self.violation(sender, vec![earlier, number], 1, what)
             });
         }
     }
 
-    fn violation(&self, sender: &str, messages: Vec<usize>, what: &str) -> (Subject, String) {
+    fn violation(
+        &self,
+        sender: &str,
+        messages: Vec<usize>,
+        unexplained: usize,
+        what: &str,
+    ) -> (Subject, String) {
         let kind = if self.inbox.service().is_some() { "service" } else { "subscription" };
         let list = match messages.as_slice() {
             [] => String::new(),
@@ -223,7 +276,7 @@ impl Reading<'_> {
         };
         let text =
             format!("the {kind} of {} {what}{list} from {sender}", self.facts.describe(self.inbox.process));
-        (Subject::Messages { inbox: self.number, sender: sender.into(), messages }, text)
+        (Subject::Messages { inbox: self.number, sender: sender.into(), messages, unexplained }, text)
     }
 }
 
@@ -310,17 +363,24 @@ impl Reading<'_> {
         let Some(accepted) = message.accepted().filter(|_| self.reach(number) == Reach::Surely) else {
             return false;
         };
+        let arrived = self.arrival(message, accepted);
         // Manual: "Closes an inbox. Its messages are dropped"
-        if self.inbox.closed.is_some() || !facts.stays(receiver) {
-            return false;
-        }
-        // Manual: "A message can be lost silently just after subscribing"
-        if self.inbox.opened + facts.settle > message.began || facts.since(receiver) > message.began {
+        let closed = self.inbox.closed.unwrap_or(f64::INFINITY).min(facts.ending(receiver));
+        if closed.is_finite() && (closed < self.read_by(arrived) || !facts.is_calm_until(closed)) {
             return false;
         }
         let confirmation = facts.confirmation_of(number);
         // Manual: "the sender crashes | its last messages may reach nobody"
-        if facts.process(sender).has_crashed && confirmation.is_none() {
+        let crashed = facts.process(sender).ending.filter(|_| facts.process(sender).has_crashed);
+        if confirmation.is_none() && crashed.is_some_and(|at| at < arrived || !facts.is_calm_until(arrived)) {
+            return false;
+        }
+        // Manual: "A message can be lost silently just after subscribing"
+        if self.inbox.opened + facts.settle > message.began || facts.since(receiver) > message.began {
+            return self.replays(message);
+        }
+        // Manual: "Messages to more than 64 members are an exception, because other members forward them."
+        if self.is_forwarded(message) && !self.are_forwarders_safe(sender) {
             return false;
         }
         // Manual: "If it has sent anything meanwhile, its next `flush` or `leave` fails."
@@ -330,7 +390,7 @@ impl Reading<'_> {
         if !facts.is_in_cluster(sender, message.began) {
             return false;
         }
-        if facts.is_calm() {
+        if facts.is_calm_until(arrived) {
             return true;
         }
         if message.is_broadcast() {
@@ -345,6 +405,51 @@ impl Reading<'_> {
         knew_inbox
             && !facts.has_death(sender, receiver)
             && (facts.stays(sender) || confirmation.is_some() || facts.is_connected(sender, receiver))
+    }
+
+    /// Returns the time by which a message has arrived, or its loss is known, unless a fault prevents that.
+    fn arrival(&self, message: &Message, accepted: f64) -> f64 {
+        // Manual: "Queued messages keep their order, so backpressure on one delays the later ones on all topics."
+        let may_wait = message.is_joining && self.facts.history.inboxes.iter().any(|it| it.options().waits());
+        let repair = if message.is_broadcast() { BROADCAST_REPAIR } else { 0.0 };
+        if may_wait { f64::MAX } else { accepted + self.facts.transit + repair }
+    }
+
+    /// Returns the time by which the program has read what has arrived.
+    fn read_by(&self, arrived: f64) -> f64 {
+        // Only the last view has the counters of a service.
+        let Some(step) = self.inbox.subscription() else { return f64::INFINITY };
+        arrived.max(self.inbox.opened + seconds(step.busy_ms))
+            + seconds(step.read_ms) * self.addressed.len() as f64
+    }
+
+    /// Returns whether the inbox must replay a message from before it was known.
+    fn replays(&self, message: &Message) -> bool {
+        let facts = self.facts;
+        let keeps = |holder: usize| facts.stays(holder) && facts.since(holder) <= message.began;
+        // Manual: "A new or restarted member can read the retained broadcasts"
+        message.is_broadcast()
+            && self.inbox.subscription().is_some_and(|step| step.replay)
+            && facts.is_calm()
+            && facts.stays(self.inbox.process)
+            && self.inbox.closed.is_none()
+            && facts.is_retained(message)
+            && facts.history.end < message.began + 600.0
+            && facts.since(self.inbox.process) + facts.settle < facts.history.end
+            && facts.is_in_cluster(message.process, message.began)
+            && (0..facts.history.processes.len()).any(keeps)
+    }
+
+    fn is_forwarded(&self, message: &Message) -> bool {
+        self.facts.has_forwarders() && !matches!(&message.how, Some(How::Tell(to)) if !is_many(to.as_ref()))
+    }
+
+    /// Returns whether no forwarder can lose a message: no other member ends, nothing fails, and no queue is full.
+    fn are_forwarders_safe(&self, sender: usize) -> bool {
+        let facts = self.facts;
+        let mut others =
+            (0..facts.history.processes.len()).filter(|&it| facts.name(it) != facts.name(sender));
+        facts.is_calm() && facts.plan.bytes() < facts.queue_limit() && others.all(|other| facts.stays(other))
     }
 
     /// Returns whether a message has to reach the member, given the bytes in its send queue.
@@ -363,7 +468,9 @@ impl Reading<'_> {
             return self.facts.is_retained(message);
         }
         // Manual: "a connection is reset, as by a firewall that has forgotten it | messages in flight are lost"
-        if !facts.is_connected(message.process, self.inbox.process) || message.is_joining && !facts.is_calm()
+        let is_connected = facts.is_connected(message.process, self.inbox.process) && !message.is_joining;
+        if !is_connected
+            && !facts.is_calm_until(self.arrival(message, message.accepted().unwrap_or(message.began)))
         {
             return false;
         }

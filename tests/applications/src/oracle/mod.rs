@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 pub use self::facts::Facts;
-use crate::history::Flush;
+use crate::history::{Flush, Process};
 use crate::plan::{How, is_many};
 
 macro_rules! laws {
@@ -38,6 +38,7 @@ macro_rules! laws {
 
 laws! {
     Once: "A message arrives at most once, and only at its receivers.",
+    Accepted: "A message is refused only for a cause that the manual names.",
     Accounted: "Each message is delivered, reported as missed, or reported to its sender.",
     TrueMissed: "`Missed` counts only messages that were lost.",
     Lossless: "Without a fault, nothing is lost under backpressure or within the limits.",
@@ -69,7 +70,11 @@ pub enum Subject {
         inbox: usize,
         sender: String,
         messages: Vec<usize>,
+        /// Number of them that a fault has to explain, because the reader was told of the others.
+        unexplained: usize,
     },
+    /// A message at its sender.
+    Send(usize),
     Call(usize),
     /// A write, and the process that lacks it.
     Write {
@@ -145,7 +150,9 @@ fn judge_flushes(facts: &Facts<'_>, verdict: &mut Verdict) {
 fn must_succeed(facts: &Facts<'_>, flush: &Flush) -> bool {
     let history = facts.history;
     // Manual: "A flush fails once for messages that were lost since the previous flush, as in a full queue or a broken connection."
-    if !facts.is_calm() || history.processes.iter().any(|process| process.has_crashed) {
+    let end = flush.began + flush.timeout;
+    let has_crashed = |process: &Process| process.has_crashed && process.ending < Some(end);
+    if !facts.is_calm_until(end) || history.processes.iter().any(has_crashed) {
         return false;
     }
     let backlog = facts.backlogs(flush.process, |_| true).into_values().fold(0.0, f64::max);

@@ -15,8 +15,18 @@ pub(super) fn judge(facts: &Facts<'_>, verdict: &mut Verdict) {
         places.entry(&write.place).or_default().push(number);
     }
     for (place, writes) in places {
+        judge_readings(facts, &writes, verdict);
         let Some(&lasting) = writes.iter().rfind(|&&number| must_last(facts, number)) else { continue };
-        let later = &writes[writes.partition_point(|&number| number < lasting)..];
+        // Manual: "Of two concurrent writes, the later timestamp wins."
+        // Manual: "A write overrides every value that the cluster already had, regardless of clocks, even before the join."
+        let may_win = |&number: &usize| {
+            let (write, lasting_write) = (&history.writes[number], &history.writes[lasting]);
+            let is_concurrent = !facts.is_calm()
+                || write.at.max(facts.since(write.process)) + facts.settle > lasting_write.at;
+            number >= lasting
+                || facts.name(write.process) != facts.name(lasting_write.process) && is_concurrent
+        };
+        let later: Vec<usize> = writes.iter().copied().filter(may_win).collect();
         for (reader, process) in history.processes.iter().enumerate() {
             let Some(view) = &process.last_view else { continue };
             let opened = if matches!(place, Place::Key { .. }) { process.store_opened } else { Some(0.0) };
@@ -26,7 +36,7 @@ pub(super) fn judge(facts: &Facts<'_>, verdict: &mut Verdict) {
             }
             let read = view.values.get(place);
             let is_right = match read {
-                Some(write) => later.contains(write),
+                Some(write) => later.contains(write) && !history.writes[*write].is_removal,
                 None => later.iter().any(|&write| history.writes[write].is_removal),
             };
             let law = if facts.stays(history.writes[lasting].process) { Law::Current } else { Law::Durable };
@@ -61,14 +71,16 @@ fn hands_over(facts: &Facts<'_>, write: &Write, flush: &Flush) -> bool {
     let Write { process: writer, ref place, at, .. } = *write;
     let flushed = flush.result.as_ref().map_or(flush.began, |(at, _)| *at);
     // Manual: "`flush` of a write or broadcast from this state | fails | succeeds | succeeds"
-    if !facts.is_in_cluster(writer, at) || !facts.is_calm_during(0.0, flushed + facts.settle) {
+    if !facts.is_in_cluster(writer, at) || !facts.is_calm_until(facts.since(writer)) {
         return false;
     }
+    let is_calm = facts.is_calm_until(flushed + facts.settle);
     match place {
         // Manual: "A value lasts while any member that has it runs."
         // Manual: "a state channel write | one other member has it"
         Place::Channel(_) => {
-            !history.processes.iter().enumerate().any(|(other, it)| other != writer && it.has_crashed)
+            let mut others = history.processes.iter().enumerate().filter(|(other, _)| *other != writer);
+            others.all(|(other, process)| facts.stays(other) || is_calm && !process.has_crashed)
         }
         Place::Key { owner, .. } => {
             // Manual: "A restart of the owner discards its earlier values."
@@ -76,10 +88,41 @@ fn hands_over(facts: &Facts<'_>, write: &Write, flush: &Flush) -> bool {
             // Manual: "key-values written in the last minute | all live members with a store have them"
             let has_holder = history.processes.iter().enumerate().any(|(holder, process)| {
                 let opened = process.store_opened.unwrap_or(f64::INFINITY);
-                facts.stays(holder) && (opened + facts.settle).max(facts.since(holder)) <= flush.began
+                let known = (opened + facts.settle).max(facts.since(holder));
+                facts.stays(holder)
+                    && known <= flush.began
+                    && facts.is_calm_until(known)
+                    && !facts.has_death(writer, holder)
             });
             // Manual: "departed members' copies exceed `max_departed_bytes` (64 MiB), oldest first"
             is_last_run && has_holder && flush.began - at < 55.0 && history.bytes_sent() < DEPARTED_BYTES
+        }
+    }
+}
+
+/// Demands that `stores_ready` has waited for the writes to one key that its running owner had announced.
+fn judge_readings(facts: &Facts<'_>, writes: &[usize], verdict: &mut Verdict) {
+    let history = facts.history;
+    for reading in history
+        .readings
+        .iter()
+        .filter(|it| facts.is_calm_until(it.at) && facts.is_in_cluster(it.process, it.began))
+    {
+        // Manual: "the copies have all changes that the live members had announced"
+        let is_announced = |&&number: &&usize| {
+            let write = &history.writes[number];
+            write.at.max(facts.since(write.process)) + facts.settle < reading.began
+                && reading.at < facts.ending(write.process)
+        };
+        let Some(&number) = writes.iter().rfind(is_announced) else { continue };
+        let place = &history.writes[number].place;
+        if matches!(place, Place::Key { .. }) && !writes.iter().any(|&write| history.writes[write].is_removal)
+        {
+            verdict.demand(Law::Current, reading.values.get(place) >= Some(&number), || {
+                let text =
+                    format!("{} lacks write {number} after `stores_ready`", facts.describe(reading.process));
+                (Subject::Write { write: number, reader: reading.process }, text)
+            });
         }
     }
 }

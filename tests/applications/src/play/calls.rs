@@ -4,7 +4,7 @@ use std::future::pending;
 use std::time::Duration;
 
 use applications::history::{self, CallEnd, Handler, Job, Reader, Reply};
-use applications::plan::{self, Failure, Way};
+use applications::plan::{self, CallOption, Failure, Way};
 
 use super::adapter::talk::{CallError, CallOptions, Dest, Incoming, ResponseSender, TypedCallEvent};
 use super::adapter::{MemberId, Task};
@@ -78,6 +78,16 @@ impl<N: Number> Process<N> {
         if step.run_to_end {
             options = options.run_to_end();
         }
+        options = match step.option {
+            None => options,
+            Some(CallOption::Acks) => options.acks(),
+            Some(CallOption::Idempotent) => options.idempotent(),
+            Some(CallOption::IgnoreFailures) => options.ignore_failures(),
+            Some(CallOption::KeepOrder) => options.keep_order(),
+            Some(CallOption::MaxCrashes) => options.max_crashes(1),
+            Some(CallOption::ProtectLongJobs) => options.protect_long_jobs(),
+            Some(CallOption::WaitForHandler(time)) => options.wait_for_handler(millis(time)),
+        };
         let topic = Topic::<N>::named(&step.topic);
         let order = Order { is_call: true, number: N::of(number), text: text(step.bytes) };
         let record = |reply| self.history().calls[number].replies.push(reply);
@@ -95,6 +105,7 @@ impl<N: Number> Process<N> {
                 TypedCallEvent::End(from) => Reply::End { from: self.name_of(from) },
                 TypedCallEvent::Fault(from, error) => self.error(from, &error),
                 TypedCallEvent::Done { unanswered } => Reply::Done { unanswered: unanswered.len() },
+                _ if step.option == Some(CallOption::Acks) => continue,
                 _ => panic!("an acknowledgement that the call has not asked for"),
             });
         }

@@ -14,8 +14,8 @@ pub(super) fn dest(to: Option<&To>, key: usize) -> Dest<'static> {
         Some(To::Named(name)) => Dest::named(name),
         Some(To::Owner) => Dest::owner(key as u64),
         Some(To::All) => Dest::All,
-        Some(To::Matching) => Dest::matching(&|member| member.zone().is_none()),
-        Some(To::AnyMatching) => Dest::any_matching(&|member| member.zone().is_none()),
+        Some(To::Matching) => Dest::matching(&|_| true),
+        Some(To::AnyMatching) => Dest::any_matching(&|_| true),
         Some(To::Nearest) => Dest::Nearest(1_000),
     }
 }
@@ -98,8 +98,9 @@ impl<N: Number> Process<N> {
             options = options.replay();
         }
         let topic = Topic::<N>::named(&step.inbox.topic);
-        // It fails only while the member leaves.
-        let Ok(mut subscription) = self.handle.subscribe(&[&topic], options) else { return };
+        let Some(mut subscription) = self.unless_leaving(self.handle.subscribe(&[&topic], options)) else {
+            return;
+        };
         let plan::Subscribe { busy_ms, read_ms, .. } = step;
         // The run lasts until the reader has begun.
         self.handle.spawn(self.clone().take(Step::Sleep(busy_ms)));

@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use applications::history::{History, seconds};
+use applications::history::{History, Message, seconds};
 use applications::plan::{Fault, FaultKind, Member, Plan};
 
 use self::process::Process;
@@ -110,11 +110,15 @@ fn spawn_members(cluster: &mut Cluster, world: &Arc<World>) -> Vec<Node> {
     cluster.network.set_stream_bandwidth(bandwidth);
     cluster.seeds = Some(plan.seed_names());
     cluster.exits = true;
+    if plan.forwards {
+        cluster.talk.max_direct = 2;
+    }
     let mut nodes = Vec::new();
     for (name, member) in plan.names() {
         // After the links and the faults are in place.
         cluster.start_after = millis(member.start_ms) + Duration::from_nanos(1);
         cluster.uptime = DAY * member.uptime_days;
+        cluster.zone = member.other_zone.then(|| "other".into());
         cluster.state_file = member.state_file;
         cluster.talk.long_messages = member.long_messages;
         let (world, program) = (Arc::clone(world), member.clone());
@@ -217,6 +221,9 @@ fn run(cluster: &mut Cluster, world: &World, nodes: &[Node]) {
             active_until = active_until.max(call.began + seconds(call.step.timeout()));
         }
         let mut rest = if plan.faults.is_empty() { REST } else { REST_AFTER_FAULTS };
+        if history.messages.iter().any(Message::is_broadcast) {
+            rest += applications::BROADCAST_REPAIR;
+        }
         if plan.kb_per_second > 0 {
             // Bytes on their way cause no record.
             rest += 2.0 * history.bytes_sent() / (f64::from(plan.kb_per_second) * 1e3);

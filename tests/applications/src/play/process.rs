@@ -114,6 +114,7 @@ impl<N: Number> Process<N> {
                 Step::Send(step) => self.send(step).await,
                 Step::Call(step) => self.call(step).await,
                 Step::OpenStore => drop(self.open_store()),
+                Step::StoresReady => self.wait_for_stores().await,
                 Step::WriteKeys(step) => self.write_keys(step).await,
                 Step::WriteChannels(step) => self.write_channels(step).await,
                 Step::Lock(step) => self.lock(step).await,
@@ -203,6 +204,16 @@ impl<N: Number> Process<N> {
                 _ => {}
             }
         }
+    }
+
+    /// Returns `None` if an operation has failed because the member leaves.
+    ///
+    /// # Panics
+    ///
+    /// If it has failed otherwise.
+    pub(super) fn unless_leaving<T>(&self, result: Result<T, impl Debug>) -> Option<T> {
+        let is_leaving = self.history().processes[self.id].ending.is_some();
+        if is_leaving { result.ok() } else { Some(result.expect("a running member accepts it")) }
     }
 
     pub(super) fn history(&self) -> MutexGuard<'_, History> {

@@ -2,12 +2,17 @@
 
 use std::collections::BTreeMap;
 
-use applications::history::{Claim, Place, Write};
-use applications::plan;
+use applications::history::{Claim, Place, Reading, Write};
+use applications::{LOCK_WAIT_MS, plan};
 
 use super::adapter::talk::{Lease, OwnStore, StoreConfig};
 use super::millis;
 use super::process::{Number, Process, kind};
+
+/// Bytes of key-values beside which another one may exceed a member's limit.
+const STORE_BYTES: usize = 15_000_000;
+/// Interval at which a holder uses its lock.
+const WORK_STEP_MS: u32 = 100;
 
 /// Returns a value that begins with the position of its write in the history.
 fn value(write: usize, bytes: u32) -> Vec<u8> {
@@ -24,7 +29,9 @@ impl<N: Number> Process<N> {
     /// Returns `None` while the member leaves.
     pub(super) fn open_store(&self) -> Option<OwnStore> {
         if self.store.get().is_none() {
-            self.store.set(self.handle.store(StoreConfig::new()).ok()?).expect("it was empty");
+            self.store
+                .set(self.unless_leaving(self.handle.store(StoreConfig::new()))?)
+                .expect("it was empty");
             let now = self.now();
             self.history().processes[self.id].store_opened = Some(now);
             let (this, mut changes) = (self.clone(), self.handle.watch_store("").expect("the store is open"));
@@ -40,13 +47,28 @@ impl<N: Number> Process<N> {
         self.store.get().cloned()
     }
 
+    pub(super) async fn wait_for_stores(&self) {
+        let began = self.now();
+        if self.open_store().is_some() && self.handle.stores_ready().await.is_ok() {
+            let reading = Reading { process: self.id, began, at: self.now(), values: self.read_values() };
+            self.history().readings.push(reading);
+        }
+    }
+
     pub(super) async fn write_keys(&self, step: plan::Write) {
         let Some(store) = self.open_store() else { return };
         self.write(&step, |key, value| {
             let key = format!("key-{key}");
-            match value {
-                Some(value) => store.set(&key, value).ok()?,
-                None => store.remove(&key).ok()?,
+            let size: usize = store.prefix("").iter().map(|(_, value)| value.len()).sum();
+            let result = match value {
+                Some(value) if step.expires_ms > 0 => store.set_for(millis(step.expires_ms), &key, value),
+                Some(value) => store.set(&key, value),
+                None => store.remove(&key),
+            };
+            if size > STORE_BYTES {
+                result.ok()?
+            } else {
+                self.unless_leaving(result)?
             }
             Some(Place::Key { owner: self.handle.name().to_string(), key })
         })
@@ -55,11 +77,12 @@ impl<N: Number> Process<N> {
 
     pub(super) async fn write_channels(&self, step: plan::Write) {
         self.write(&step, |key, value| {
-            let channel = format!("{}-{key}", self.handle.name());
-            match value {
-                Some(value) => self.handle.set_state(&channel, value).ok()?,
-                None => self.handle.remove_state(&channel).ok()?,
-            }
+            let channel =
+                if step.shares { format!("all-{key}") } else { format!("{}-{key}", self.handle.name()) };
+            self.unless_leaving(match value {
+                Some(value) => self.handle.set_state(&channel, value),
+                None => self.handle.remove_state(&channel),
+            })?;
             Some(Place::Channel(channel))
         })
         .await;
@@ -69,17 +92,19 @@ impl<N: Number> Process<N> {
     async fn write(&self, step: &plan::Write, write: impl Fn(u32, Option<Vec<u8>>) -> Option<Place>) {
         for position in 0..step.count {
             let number = self.history().writes.len();
-            let value = (!step.removes).then(|| value(number, step.bytes));
+            let removes = step.removes && position >= step.count / 2;
+            let value = (!removes).then(|| value(number, step.bytes));
             if let Some(place) = write(position % (step.more_keys + 1), value) {
-                let (process, at, seen) = (self.id, self.now(), BTreeMap::new());
-                self.history().writes.push(Write {
-                    process,
+                let (is_removal, bytes) = (removes || step.expires_ms > 0, step.bytes);
+                let write = Write {
+                    process: self.id,
                     place,
-                    is_removal: step.removes,
-                    bytes: step.bytes,
-                    at,
-                    seen,
-                });
+                    is_removal,
+                    bytes,
+                    at: self.now(),
+                    seen: BTreeMap::new(),
+                };
+                self.history().writes.push(write);
             }
             self.sleep(step.gap_ms).await;
         }
@@ -102,27 +127,28 @@ impl<N: Number> Process<N> {
     pub(super) async fn lock(&self, step: plan::Lock) {
         let locks = self.locks.as_ref().expect("a plan with this step has voters");
         for _ in 0..step.times {
-            let (process, began, claim) = (self.id, self.now(), self.history().claims.len());
-            self.history().claims.push(Claim {
-                process,
-                began,
-                result: None,
-                held_until: 0.0,
-                is_lost: false,
-            });
-            let lease = locks.lock_within("leader", millis(applications::LOCK_WAIT_MS)).await;
-            let now = self.now();
-            self.history().claims[claim].result = Some((now, lease.as_ref().map(Lease::token).map_err(kind)));
+            let (process, began, number) = (self.id, self.now(), self.history().claims.len());
+            let claim =
+                Claim { process, is_try: step.tries, began, result: None, held_until: 0.0, is_lost: false };
+            self.history().claims.push(claim);
+            let lease = locks.lock_within("leader", millis(if step.tries { 0 } else { LOCK_WAIT_MS })).await;
+            let result = (self.now(), lease.as_ref().map(Lease::token).map_err(kind));
+            self.history().claims[number].result = Some(result);
             let Ok(lease) = lease else { return };
-            self.history().claims[claim].held_until = now;
-            let is_lost = lease.run(self.sleep(step.hold_ms)).await.is_err();
-            let now = self.now();
-            let claim = &mut self.history().claims[claim];
-            claim.is_lost = is_lost;
-            // A holder that was paused notices the loss late.
-            if !is_lost {
-                claim.held_until = now;
-            }
+            // It is never polled without the lease.
+            let work = async {
+                let mut left_ms = step.hold_ms;
+                loop {
+                    self.history().claims[number].held_until = self.now();
+                    if left_ms == 0 {
+                        break;
+                    }
+                    self.sleep(left_ms.min(WORK_STEP_MS)).await;
+                    left_ms = left_ms.saturating_sub(WORK_STEP_MS);
+                }
+            };
+            let is_lost = lease.run(work).await.is_err();
+            self.history().claims[number].is_lost = is_lost;
         }
     }
 }
