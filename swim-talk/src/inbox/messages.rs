@@ -95,7 +95,7 @@ impl MessageQueue {
                 }
             }
         }
-        if self.options.ignores(&message) {
+        if self.options.ignores(&message) && !self.follows_unread(&message) {
             return self.count_as_read(&message);
         }
         if message.count() > 1 && self.accepts_run(&message, requests) {
@@ -112,6 +112,12 @@ impl MessageQueue {
         if message.is_numbered() && self.ledger.receive(now, message).late == 0 {
             self.count_as_read(message);
         }
+    }
+
+    /// Returns whether a message that counts as read would also open the sender's window for unread ones before it.
+    fn follows_unread(&self, message: &Incoming) -> bool {
+        // A coalescing inbox cannot overflow that way, and the message would replace the unread one.
+        self.has_window(message) && !self.options.coalesce && self.ledger.unread_bytes(message) > 0
     }
 
     fn count_as_read(&mut self, message: &Incoming) {

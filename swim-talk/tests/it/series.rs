@@ -417,3 +417,31 @@ fn a_leave_that_times_out_reports_the_messages_of_many_topics_as_missed() {
     members.run(10_000);
     assert_eq!(totals(&members.read_all()), (0, 100));
 }
+
+#[test]
+fn published_messages_do_not_let_a_sender_overrun_the_jobs_of_a_service_with_backpressure() {
+    const WORK: Topic<Bytes, Bytes, Raw> = Topic::new("work");
+    for publishes in [false, true] {
+        let mut members = Members::start(TalkConfig::default(), 2, 0);
+        let serve = |app: &mut App, now| app.talk.serve(now, &[&WORK], waits()).unwrap();
+        let service = members.cluster.with(members.nodes[0], serve).unwrap();
+        members.run(1_000);
+        let handle = |app: &mut App, now| {
+            let (_, request) = app.talk.next_request(now, &service)?;
+            app.talk.respond(now, request, Ok(Bytes::new()));
+            Some(())
+        };
+        let mut handled = 0;
+        for _ in 0..80 {
+            while members.sent < 60 && members.tell(Dest::All, WORK.id(), 100_000).is_ok() {
+                let publish = |app: &mut App, now| app.talk.publish(now, WORK.id(), "", Bytes::new());
+                if publishes {
+                    assert_eq!(members.cluster.with(members.nodes[SENDER], publish), Some(Ok(1)));
+                }
+            }
+            members.run(500);
+            handled += members.cluster.with(members.nodes[0], handle).flatten().iter().count();
+        }
+        assert_eq!(handled, 60, "{publishes}");
+    }
+}
