@@ -26,6 +26,8 @@ impl Talk {
             Header::Tell { topic, number, .. } => {
                 let (to, number) = match received.unicast_seq_no() {
                     Some(number) => (Audience::One, number),
+                    // A message to many members has no series. Its epoch of 0 could pass for a later process.
+                    None if number.count == 0 => return,
                     None => (Audience::Subscribers, number),
                 };
                 let source = Source { from: received.from, topic, to };

@@ -445,3 +445,27 @@ fn published_messages_do_not_let_a_sender_overrun_the_jobs_of_a_service_with_bac
         assert_eq!(handled, 60, "{publishes}");
     }
 }
+
+/// A message to many members has no sequence number, and no epoch.
+#[test]
+fn an_oversized_message_to_many_members_does_not_end_the_series_of_its_sender() {
+    for age in [0, 30 * DAY] {
+        let mut config = TalkConfig::default();
+        config.max_direct = 2;
+        let mut members = Members::start(config, 5, age);
+        members.config.max_message = 100_000;
+        for member in 2..5 {
+            members.restart(member);
+            members.subscribe(member, TOPIC, SubscribeOptions::new());
+        }
+        members.publish(TOPIC, 1, 8);
+        assert_eq!(members.tell(Dest::Where(&|_| true), TOPIC, 200_000), Ok(3));
+        members.run(100);
+        members.publish(TOPIC, 1, 8);
+        for member in 2..5 {
+            let inbox = members.cluster.app(members.nodes[member]).inboxes[0];
+            let items: Vec<Item> = std::iter::from_fn(|| members.next_of(member, inbox)).collect();
+            assert_eq!(items, messages([1, 3]), "m{member} after {} days", age / DAY);
+        }
+    }
+}
