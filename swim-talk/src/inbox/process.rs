@@ -46,7 +46,13 @@ impl Process {
             (Some(epoch), _) if has_bits(epoch) && link != listed => Self::Stated(epoch.get()),
             (_, Some(epoch)) if has_bits(epoch) => Self::Listed(epoch.get()),
             _ => {
-                let latest = link.max(listed).map_or(0, Epoch::get).max(today()).saturating_add(SKEW_MAX);
+                let (known, today) = (link.max(listed).map_or(0, Epoch::get), today());
+                let latest = if today < known / 2 {
+                    // The local epoch is no date, as with a clock that was never set. Take the nearest one, as in RFC 1982.
+                    known + (1 << 31)
+                } else {
+                    known.max(today).saturating_add(SKEW_MAX)
+                };
                 let age = latest.wrapping_sub(bits.into()) & u64::from(u32::MAX);
                 // Epochs that count starts, and not time, can be too small to have a past one.
                 Self::Estimated(latest.checked_sub(age).unwrap_or(bits.into()))

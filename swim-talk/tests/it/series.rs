@@ -58,10 +58,14 @@ impl Members {
 
     /// Starts members whose sender has been running for `age` milliseconds.
     fn start(config: TalkConfig, size: usize, age: u64) -> Self {
+        Self::with_epochs(config, size, TODAY - age, TODAY)
+    }
+
+    fn with_epochs(config: TalkConfig, size: usize, of_sender: u64, of_others: u64) -> Self {
         let mut cluster = Cluster::new(160);
         let mut nodes = Vec::new();
         for number in 0..size {
-            let epoch = if number == SENDER { TODAY - age } else { TODAY };
+            let epoch = if number == SENDER { of_sender } else { of_others };
             nodes.push(cluster.add(addr(number), |seed, now| process(config, number, epoch, seed, now)));
         }
         run(&mut cluster, ms(2_000));
@@ -466,6 +470,29 @@ fn an_oversized_message_to_many_members_does_not_end_the_series_of_its_sender() 
             let inbox = members.cluster.app(members.nodes[member]).inboxes[0];
             let items: Vec<Item> = std::iter::from_fn(|| members.next_of(member, inbox)).collect();
             assert_eq!(items, messages([1, 3]), "m{member} after {} days", age / DAY);
+        }
+    }
+}
+
+#[test]
+fn the_forwarded_messages_of_a_restarted_sender_arrive_at_members_whose_clocks_were_never_set() {
+    for epoch in [TODAY, 20_000] {
+        let mut config = TalkConfig::default();
+        config.max_direct = 2;
+        let mut members = Members::with_epochs(config, 8, TODAY - 10 * DAY, epoch);
+        for member in 2..8 {
+            members.subscribe(member, TOPIC, SubscribeOptions::new());
+        }
+        members.publish(TOPIC, 2, 8);
+        // So that the messages overtake the gossip about the restart.
+        let sides = [members.nodes[..2].to_vec(), members.nodes[2..].to_vec()];
+        members.cluster.network.add_rule(Firewall::between(&sides));
+        members.restart(SENDER);
+        members.publish(TOPIC, 2, 8);
+        for member in 2..8 {
+            let inbox = members.cluster.app(members.nodes[member]).inboxes[0];
+            let items: Vec<Item> = std::iter::from_fn(|| members.next_of(member, inbox)).collect();
+            assert_eq!(items, messages(1..=4), "m{member} with the epoch {epoch}");
         }
     }
 }
