@@ -11,13 +11,15 @@ use super::{Audience, Incoming, Source};
 use crate::header::decode_topics;
 use crate::topic::{TopicId, TopicKey};
 
-/// Maximum number of sources. The half that an inbox keeps then is as many as a sender has.
+/// Maximum number of sources, besides those whose senders wait for a read. The half that an inbox keeps then is as many as a sender has.
 const SOURCES_MAX: usize = 131_072;
 
 #[cfg_attr(test, derive(Clone, Debug))]
 pub(super) struct Ledger {
     topics: Vec<TopicKey>,
     accounts: BTreeMap<Source, Account>,
+    /// Number of accounts at which the older ones are forgotten.
+    capacity: usize,
     /// Number of arrivals so far, which orders the accounts by age.
     arrivals: u64,
     /// Unread bytes by sender and epoch, in an inbox with backpressure. They outlast the series of a process.
@@ -48,6 +50,7 @@ impl Ledger {
         Self {
             topics: topics.iter().map(|topic| topic.raw()).collect(),
             accounts: BTreeMap::new(),
+            capacity: SOURCES_MAX,
             arrivals: 0,
             backlogs: BTreeMap::new(),
             reads: Vec::new(),
@@ -99,8 +102,8 @@ impl Ledger {
     /// Returns the account of a source. The series of a new one opens after `start`.
     #[inline]
     fn account(&mut self, now: Instant, source: Source, parents: &[u8], start: Position) -> &mut Account {
-        if self.accounts.len() >= SOURCES_MAX && !self.accounts.contains_key(&source) {
-            self.forget_older_half();
+        if self.accounts.len() >= self.capacity && !self.accounts.contains_key(&source) {
+            self.forget_older();
         }
         let account = self.accounts.entry(source).or_insert_with(|| Account {
             series: Succession::new(now, start),
@@ -113,10 +116,16 @@ impl Ledger {
     }
 
     #[cold]
-    fn forget_older_half(&mut self) {
+    fn forget_older(&mut self) {
         let mut ages: Vec<u64> = self.accounts.values().map(|account| account.last_arrival).collect();
-        let (_, &mut median, _) = ages.select_nth_unstable(SOURCES_MAX / 2);
-        self.accounts.retain(|_, account| account.last_arrival >= median);
+        let (_, &mut oldest_kept, _) = ages.select_nth_unstable(self.accounts.len() - SOURCES_MAX / 2);
+        self.accounts.retain(|source, account| {
+            // Without its account, a read is not reported, and the message stays in the sender's window.
+            let is_awaited =
+                source.to == Audience::Subscribers && account.series.current().unread_bytes() > 0;
+            account.last_arrival >= oldest_kept || is_awaited
+        });
+        self.capacity = self.accounts.len() + SOURCES_MAX / 2;
     }
 }
 

@@ -496,3 +496,24 @@ fn the_forwarded_messages_of_a_restarted_sender_arrive_at_members_whose_clocks_w
         }
     }
 }
+
+#[depth::large_test]
+fn a_window_with_more_topics_than_an_inbox_counts_opens_completely() {
+    let mut config = TalkConfig::default();
+    config.backpressure_window = 10 << 20;
+    for topics in [1_000, 132_000] {
+        let mut members = Members::start(config, 2, 0);
+        members.subscribe(0, PREFIX, waits());
+        for number in 0..topics {
+            members.tell(Dest::All, TopicId::new(&format!("series/{number}"), "raw"), 8).unwrap();
+            if number % 1_000 == 999 {
+                members.run(10);
+            }
+        }
+        for _ in 0..topics / 1_000 {
+            assert_eq!(totals(&(0..1_000).filter_map(|_| members.next()).collect::<Vec<_>>()), (1_000, 0));
+            members.run(10);
+        }
+        members.publish(TOPIC, 100, 100_000);
+    }
+}
