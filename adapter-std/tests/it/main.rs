@@ -6,6 +6,7 @@ mod leaving;
 #[path = "../../../tests/src/ports.rs"]
 #[allow(dead_code, unreachable_pub, reason = "shared with the tests of all adapters")]
 mod ports;
+mod restarts;
 mod sockets;
 mod talk;
 mod versions;
