@@ -78,6 +78,8 @@ pub(crate) enum Audience {
     One,
     /// All members, for broadcasts of the sender in this epoch. Those of an earlier epoch may arrive later.
     All(u64),
+    /// All members, for lost broadcasts whose topics are unknown. No message has this audience, so none supersedes their report.
+    Unknown,
 }
 
 /// A received message, for any number of inboxes.

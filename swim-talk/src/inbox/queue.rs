@@ -107,8 +107,9 @@ impl InboxQueue {
         count: u64,
     ) -> bool {
         let Some(first) = self.topics.first().filter(|_| !self.options.only_requests) else { return false };
+        let to = if topic.is_some() { Audience::All(origin.epoch) } else { Audience::Unknown };
         let (topic, parents) = topic.unwrap_or((first.raw(), &[]));
-        let source = Source { from: origin.member(), topic, to: Audience::All(origin.epoch) };
+        let source = Source { from: origin.member(), topic, to };
         self.messages.on_lost(source, parents, count);
         core::mem::take(&mut self.is_awaited)
     }

@@ -162,3 +162,17 @@ fn the_lost_start_of_a_first_burst_of_long_broadcasts_is_reported() {
     members.broadcast_while_cut_off([BUSY; 20]);
     assert_eq!(members.read(), [(15, 5), (0, 0), (0, 0)]);
 }
+
+#[test]
+fn a_later_value_in_a_coalescing_inbox_does_not_hide_a_lost_broadcast_on_another_topic() {
+    for later in [0, 1] {
+        let mut members = Members::new(0);
+        let options = SubscribeOptions::new().coalesce();
+        let open = |app: &mut App, now| app.talk.open(now, &[BUSY, QUIET], options).unwrap();
+        members.inboxes[0] = members.cluster.with(members.reader, open).unwrap();
+        members.broadcast([BUSY]);
+        members.broadcast_while_cut_off([QUIET].into_iter().chain([BUSY; 300]));
+        members.broadcast(vec![BUSY; later]);
+        assert_eq!(members.read()[0], (1, 1), "{later}");
+    }
+}
