@@ -128,19 +128,22 @@ fn broadcasts_that_have_expired_before_a_member_started_are_not_reported() {
 
 #[test]
 fn a_lost_broadcast_is_reported_on_its_topic_after_its_sender_has_raised_its_epoch() {
-    for (epoch, is_raised) in [(9, false), (1, true)] {
+    // Milliseconds by which the clock of the last process is ahead. That of the one before is a minute ahead.
+    for (epoch, is_raised) in [(60_000, false), (0, true)] {
         let mut members = Members::new(0);
         let Members { ref mut cluster, sender, .. } = members;
         let restart = |cluster: &mut Cluster<App>, epoch| {
             cluster.crash(sender);
             cluster.restart(sender, |seed, now| member(0, epoch, false, &Runs::default(), seed, now));
         };
-        restart(cluster, 5);
+        restart(cluster, 60_000);
         run(cluster, ms(3_000));
         restart(cluster, epoch);
+        let first = cluster.app(sender).talk.node().local().epoch().get();
         members.broadcast([QUIET]);
         run(&mut members.cluster, ms(5_000));
-        assert_eq!(members.cluster.app(sender).talk.node().local().epoch().get() > epoch, is_raised);
+        let now = members.cluster.app(sender).talk.node().local().epoch().get();
+        assert_eq!(now > first, is_raised);
         members.broadcast([BUSY]);
         members.read();
         members.broadcast_while_cut_off([key(1)].into_iter().chain([QUIET; 256]));
