@@ -399,7 +399,9 @@ impl Handle<Talk> {
     ) -> Result<Requests<Q, A, F>, RegisterError> {
         // Outside the lock, as in `subscribe`.
         let _cached = topics.first().map(|topic| topic.request_id());
-        Ok(Requests::new(self, self.open(|talk, now| talk.serve(now, topics, rules))?))
+        let serve =
+            |talk: &mut Talk, now| talk.serve(now, topics, rules).inspect(|it| talk.read_only_requests(it));
+        Ok(Requests::new(self, self.open(serve)?))
     }
 
     /// Returns whether the caller no longer waits for a response. For handlers that cannot be dropped, such as long

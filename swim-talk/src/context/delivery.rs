@@ -181,12 +181,12 @@ impl Context {
 
     fn push_message(&mut self, id: u64, message: Incoming) {
         let Some(inbox) = self.inboxes.get_mut(id) else { return };
-        let (from, is_ignored, is_broadcast) =
-            (message.source.from, inbox.ignores(&message), message.stamp.is_some());
+        let (from, is_skipped) =
+            (message.source.from, inbox.has_no_handler_for(&message) && message.stamp.is_none());
         if inbox.push_message(self.now, message, &mut self.stats) {
             self.ready.push(Ready::Inbox(id));
         }
-        if is_ignored && !is_broadcast {
+        if is_skipped {
             self.warn_of_published(id, from);
             self.report_skipped(id);
         }

@@ -31,7 +31,7 @@ const EARLIER_BACKLOG_MAX: u64 = 32 << 20;
 
 #[cfg_attr(test, derive(Clone, Debug))]
 pub(super) struct MessageQueue {
-    options: SubscribeOptions,
+    pub(super) options: SubscribeOptions,
     /// Number of unread bytes at which a publisher waits, if the inbox has backpressure.
     pub(super) window: u64,
     items: VecDeque<Item>,

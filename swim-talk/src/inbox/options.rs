@@ -20,8 +20,17 @@ pub struct SubscribeOptions {
     pub(super) serves: bool,
     pub(super) jobs: Jobs,
     pub(super) is_blocking: bool,
-    /// Set for a typed service, which has no use for a message that runs no handler.
-    pub(super) only_requests: bool,
+    pub(super) reader: Reader,
+}
+
+/// How the program reads an inbox.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Reader {
+    Any,
+    /// As a typed service. A custom loop may still take its other messages with `next_delivery`.
+    Service,
+    /// As a typed service that takes only requests, and so has no use for a message that runs no handler.
+    Requests,
 }
 
 /// The messages that an inbox delivers as requests. Each variant includes the one before it.
@@ -63,7 +72,7 @@ impl Default for SubscribeOptions {
             serves: true,
             jobs: Jobs::None,
             is_blocking: false,
-            only_requests: false,
+            reader: Reader::Any,
         }
     }
 }
@@ -147,12 +156,12 @@ impl SubscribeOptions {
 
     /// Returns the options of a typed service.
     pub(crate) fn of_service(self) -> Self {
-        Self { only_requests: true, ..self.tells_as_requests() }
+        Self { reader: Reader::Service, ..self.tells_as_requests() }
     }
 
     /// Returns whether a message is not for this inbox, although its topic is.
     pub(super) fn ignores(self, message: &Incoming) -> bool {
-        self.only_requests && !self.is_job(message)
+        self.reader == Reader::Requests && !self.is_job(message)
     }
 
     /// Returns whether a message is delivered as a request. A broadcast never is.

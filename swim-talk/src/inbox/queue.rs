@@ -8,7 +8,7 @@ use alloc::vec::Vec;
 use swim_core::{Instant, MemberId};
 
 use super::messages::{MessageQueue, Room};
-use super::options::Jobs;
+use super::options::{Jobs, Reader};
 use super::{Audience, ITEM_OVERHEAD, Incoming, Position, Source, SubscribeOptions};
 use crate::earlier::names;
 use crate::header::{Origin, decode_topics};
@@ -81,8 +81,15 @@ impl InboxQueue {
         names.join(" or ")
     }
 
-    pub(crate) fn ignores(&self, message: &Incoming) -> bool {
-        self.options.ignores(message)
+    /// Returns whether it is a typed service, and the message runs no handler.
+    pub(crate) fn has_no_handler_for(&self, message: &Incoming) -> bool {
+        self.options.reader != Reader::Any && !self.options.is_job(message)
+    }
+
+    /// Ignores the messages that run no handler from now on.
+    pub(crate) fn read_only_requests(&mut self) {
+        self.options.reader = Reader::Requests;
+        self.messages.options.reader = Reader::Requests;
     }
 
     /// Queues a message, or reports a loss. Returns whether to wake the program.
@@ -106,7 +113,9 @@ impl InboxQueue {
         topic: Option<(TopicKey, &[u8])>,
         count: u64,
     ) -> bool {
-        let Some(first) = self.topics.first().filter(|_| !self.options.only_requests) else { return false };
+        let Some(first) = self.topics.first().filter(|_| self.options.reader != Reader::Requests) else {
+            return false;
+        };
         let to = if topic.is_some() { Audience::All(origin.epoch) } else { Audience::Unknown };
         let (topic, parents) = topic.unwrap_or((first.raw(), &[]));
         let source = Source { from: origin.member(), topic, to };

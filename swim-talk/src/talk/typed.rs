@@ -175,6 +175,7 @@ impl Talk {
         now: Instant,
         service: &TypedService<Q, A, F>,
     ) -> Option<(Q, TypedRequest<A, F>)> {
+        self.read_only_requests(service);
         loop {
             match service.decode(self.next_delivery(now, service.id)?) {
                 Some((Ok(value), request)) => return Some((value, request)),
@@ -183,6 +184,15 @@ impl Talk {
                 }
                 None => {}
             }
+        }
+    }
+
+    /// Lets a service ignore the messages that run no handler when they arrive. For drivers that read it with
+    /// [`next_delivery`](Self::next_delivery), and skip those.
+    #[doc(hidden)]
+    pub fn read_only_requests<Q, A, F>(&mut self, service: &TypedService<Q, A, F>) {
+        if let Some(inbox) = self.cx.inboxes.get_mut(service.id.0) {
+            inbox.read_only_requests();
         }
     }
 

@@ -132,3 +132,13 @@ fn a_detached_call_reaches_all_handlers_and_is_freed_however_it_ends() {
         assert_eq!(Arc::strong_count(&witness), 1);
     }
 }
+
+#[test]
+fn a_loop_that_reads_a_service_item_by_item_also_gets_published_messages() {
+    let Loop { mut talks, now, .. } = Loop::joined();
+    let talk = &mut talks[0];
+    let service = talk.serve(now, &[&COUNT], SubscribeOptions::new()).unwrap();
+    talk.publish_value(now, &COUNT, &1).unwrap();
+    let delivery = talk.next_delivery(now, service.id());
+    assert!(matches!(delivery, Some(swim_talk::Delivery::Message(message)) if message.request().is_none()));
+}
