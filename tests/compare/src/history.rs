@@ -7,6 +7,9 @@ use applications::{Outcome, Plan};
 
 use crate::seen::{Figure, Measure, Run, Seen};
 
+/// Number of messages whose time counts. A release that delivers more of a backlog would otherwise seem slower.
+const TIMED: usize = 10;
+
 pub fn measure(plan: &Plan, history: &History) -> Run {
     let mut seen = Seen::default();
     measure_messages(history, &mut seen);
@@ -50,8 +53,12 @@ fn measure_messages(history: &History, seen: &mut Seen) {
             arrivals.entry((message, name(handler.inbox))).or_insert(handler.began);
         }
     }
-    let what =
-        |message: usize| if history.messages[message].is_broadcast() { "broadcast" } else { "message" };
+    let what = |message: usize| match (history.messages[message].is_broadcast(), message < TIMED) {
+        (true, true) => "broadcast",
+        (true, false) => "later broadcast",
+        (false, true) => "message",
+        (false, false) => "later message",
+    };
     for (number, message) in history.messages.iter().enumerate() {
         let inboxes =
             (0..history.inboxes.len()).filter(|&it| history.inboxes[it].options().covers(&message.topic));
@@ -63,7 +70,7 @@ fn measure_messages(history: &History, seen: &mut Seen) {
         }
     }
     for ((message, _), at) in arrivals {
-        seen.end(what(message), Ok(at - history.messages[message].began));
+        seen.end(what(message), Ok(if message < TIMED { at - history.messages[message].began } else { 0.0 }));
     }
 }
 
