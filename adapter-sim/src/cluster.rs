@@ -68,7 +68,7 @@ pub struct Cluster {
     /// Time until the members that are spawned next start. They are down meanwhile.
     pub start_after: Duration,
     /// Time for which the members that are spawned next have already run when they join. Their first [`Epoch`](swim_core::Epoch)
-    /// is that much older, so a restart raises it as after months in production. That time is not simulated.
+    /// is that much older, so a restart raises it as after months of running or of downtime. That time is not simulated.
     ///
     /// Let the empty cluster run for as long first, which takes no real time. Otherwise the member dates its writes too early,
     /// like one whose clock is behind.
@@ -78,7 +78,8 @@ pub struct Cluster {
     pub state_file: bool,
     /// Whether the process of the members that are spawned next exits when their program returns, as at the end of `main`. Its
     /// tasks are dropped, the member delivers its messages and leaves, and it is then down until a [`restart`](Self::restart). To
-    /// exit without a leave, call [`Handle::abort`] first.
+    /// exit without a leave, call [`Handle::abort`] first. To wait for the exit, [run until](Self::run_until)
+    /// `machines().get(node)` is `None`.
     pub exits: bool,
     sim: sim::Cluster<Program>,
     members: BTreeMap<NodeId, Member>,

@@ -215,12 +215,14 @@ fn short_runs_of_a_publisher_lose_nothing_at_a_subscriber_with_backpressure() {
 
 #[depth::large_test]
 fn a_publisher_in_a_crash_loop_fills_a_bounded_part_of_an_inbox_with_backpressure() {
-    let mut members = Members::new(PREFIX, waits());
-    for number in 0..50 {
-        members.publish(TopicId::new(&format!("series/{number}"), "raw"), 1, 1 << 20);
-        members.restart(SENDER);
+    for (options, expected) in [(waits(), (32, 18)), (waits().max_bytes(64 << 20), (50, 0))] {
+        let mut members = Members::new(PREFIX, options);
+        for number in 0..50 {
+            members.publish(TopicId::new(&format!("series/{number}"), "raw"), 1, 1 << 20);
+            members.restart(SENDER);
+        }
+        assert_eq!(totals(&members.read_all()), expected);
     }
-    assert_eq!(totals(&members.read_all()), (32, 18));
 }
 
 #[test]

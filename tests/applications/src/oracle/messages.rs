@@ -69,7 +69,7 @@ fn judge_refusals(facts: &Facts<'_>, process: usize, verdict: &mut Verdict) {
             // Manual: "After this step, messages, broadcasts and writes fail with `Leaving`"
             "Leaving" => facts.ending(process) <= *at,
             // Manual: "`tell` returns `Full`; subscribers get `Missed`; responses wait"
-            // Manual: "`tell` and `broadcast` return `Full` once 4 MiB are queued. At most 256 broadcasts can wait."
+            // Manual: "`tell` returns `Full` once 4 MiB are queued, and `broadcast` once 256 broadcasts or 1 MiB are."
             // Manual: "while a subscriber applies backpressure"
             "Full" => {
                 let backlogs = backlogs.get_or_insert_with(|| facts.backlogs(process, |_| true));
@@ -78,7 +78,7 @@ fn judge_refusals(facts: &Facts<'_>, process: usize, verdict: &mut Verdict) {
                 message.how.is_some()
                     && (!facts.is_calm_until(*at)
                         || backlogs[&Sent::Message(number)] > facts.queue_limit()
-                        || message.is_joining && number >= 256
+                        || message.is_joining && message.is_broadcast() && !facts.is_retained(message)
                         || history.inboxes.iter().any(|inbox| inbox.options().waits() || streams(inbox)))
             }
             // Manual: "The member is not alive, or does not exchange messages."
