@@ -9,7 +9,7 @@
 //! So in the end they read the latest write that any of them has seen.
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -31,6 +31,10 @@ struct Log {
     /// The writes to each channel, in order.
     writes: BTreeMap<String, Vec<Write>>,
     has_wrong_clocks: bool,
+    /// The channels that a process with the true date has written.
+    dated: BTreeSet<String>,
+    /// Those that an old process has written afterwards. Its date is behind by its uptime, so its write may lose.
+    misdated: BTreeSet<String>,
 }
 
 #[derive(Clone)]
@@ -52,6 +56,16 @@ impl ChannelWrites {
         self.note_wrong_clock();
     }
 
+    /// Announces whether the writer of a channel is an old process, which has started before the scenario.
+    pub(crate) fn note_writer(&self, channel: &str, is_old: bool) {
+        let mut log = self.0.borrow_mut();
+        if !is_old {
+            log.dated.insert(channel.into());
+        } else if log.dated.contains(channel) {
+            log.misdated.insert(channel.into());
+        }
+    }
+
     /// Announces that the date or the clock of a node is wrong.
     pub(crate) fn note_wrong_clock(&self) {
         self.0.borrow_mut().has_wrong_clocks = true;
@@ -70,7 +84,8 @@ impl Log {
                 text: format!("reads {what} in {channel}, and no write says so"),
             });
         };
-        let since = before.filter(|_| !self.has_wrong_clocks).map_or(Instant::ZERO, |before| before.at);
+        let is_ordered = !self.has_wrong_clocks && !self.misdated.contains(channel);
+        let since = before.filter(|_| is_ordered).map_or(Instant::ZERO, |before| before.at);
         equal.find(|write| write.at + SAME_TIME >= since).cloned().ok_or_else(|| Broken {
             rule: "later",
             text: format!("reads {what} in {channel}, as written at {first_at}, after the write of {since}"),
@@ -142,5 +157,20 @@ mod tests {
         assert_eq!(violated(1, Some("old")), Some("later"));
         writes.note_wrong_clock();
         assert_eq!(violated(1, Some("old")), None);
+    }
+
+    #[test]
+    fn only_an_old_process_that_writes_after_a_new_one_may_lose() {
+        let is_ordered = |are_old: [bool; 2]| {
+            let writes = ChannelWrites::default();
+            for (second, is_old) in (1..).zip(are_old) {
+                writes.note_writer("mode", is_old);
+                writes.add(Instant::ZERO + Duration::from_secs(second.into()), "mode", Some(&[second]));
+            }
+            let log = writes.0.borrow();
+            log.explain("mode", log.writes["mode"].last(), Some(&[1])).is_err()
+        };
+        assert!([[true, true], [true, false], [false, false]].into_iter().all(is_ordered));
+        assert!(!is_ordered([false, true]));
     }
 }

@@ -123,7 +123,7 @@ impl<M: Participant> World<M> {
             cluster.watch(judge);
         }
         let channel_writes = ChannelWrites::default();
-        if population.has_wrong_dates || !population.uptime.is_zero() {
+        if population.has_wrong_dates {
             channel_writes.note_wrong_clock();
         }
         cluster.watch(ChannelJudge::new(channel_writes.clone(), lies.clone()));

@@ -147,7 +147,7 @@ impl DerefMut for Nodes {
 }
 
 /// The epoch of a node that starts at time zero: 1 January 2026 in milliseconds since 1970, as an adapter would choose it.
-const FIRST_EPOCH: u64 = 1_767_225_600_000;
+pub(crate) const FIRST_EPOCH: u64 = 1_767_225_600_000;
 const DAY_MS: u64 = 86_400_000;
 
 /// IP address of the nodes that share one, and their first port.

@@ -9,6 +9,7 @@ use super::super::words::Words;
 use super::members::{Value, value};
 use super::{Fault, Verb};
 use crate::NodeId;
+use crate::world::population::FIRST_EPOCH;
 use crate::world::{Participant, World};
 
 #[derive(Clone, Debug)]
@@ -45,6 +46,7 @@ impl ChannelWrite {
             None => vec![None],
         };
         let write = |machine: &mut M, now| {
+            let is_old = machine.node().local().epoch().get() < FIRST_EPOCH;
             values.iter().enumerate().try_for_each(|(number, value)| {
                 let channel = self.channel.replace('*', &number.to_string());
                 let written = match value {
@@ -52,6 +54,7 @@ impl ChannelWrite {
                     None => machine.member().remove_state(now, &channel),
                 };
                 written.inspect(|()| {
+                    log.note_writer(&channel, is_old);
                     log.add(time, &channel, value.as_deref());
                     machine.note_channel_write(&channel, value.as_deref());
                 })
