@@ -362,7 +362,8 @@ fn laws() -> Vec<MessageLaw> {
             &[Leave, SlowReader, SlowLink, FullQueue, DeadLink, WrongView, ShortTimeout, StoreLimit, NoPeer,
                 CrossedClose]),
         law("early", with_memory(lifetime::early), &[], &[]),
-        law("ready", with_memory(lifetime::ready), FAULTS, &[DeclaredDead, StoreLimit]),
+        law("ready", with_memory(lifetime::ready), &[],
+            &[Interference, Cut, Crash, Move, BlackHole, BrokenStreams, SlowHost, DeclaredDead, StoreLimit]),
         law("reach", with_memory(links::reach), FAULTS,
             &[Leave, SlowReader, SlowLink, WrongView, SenderGone, StoreLimit]),
         law("slow", Box::new(links::slow), FAULTS, &[DeadLink]),
@@ -854,8 +855,13 @@ mod tests {
         let copied = (20_001, B, Note::Copied { of: 0, version: Some((0, 1)), is_whole: true });
         let ready = (20_002, B, Note::StoresReady { error: None });
         assert_eq!(then(&[copied.clone(), ready.clone()]), None);
-        assert_eq!(then(&[ready]), Some("ready"));
+        assert_eq!(then(std::slice::from_ref(&ready)), Some("ready"));
         assert_eq!(then(&[copied, SETTLED]), Some("ready"));
+
+        let faults = FaultLog::default();
+        faults.begin(Exemption::Loss, Scope::All);
+        let notes = start.into_iter().chain([ready]);
+        assert_eq!(violated_in(judge(faults, StoreConfig::new()), notes), Some("ready"));
     }
 
     #[test]
