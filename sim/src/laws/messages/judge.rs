@@ -256,8 +256,10 @@ impl MessageJudge {
             Some(Exit::Left { has_sent_all: true, .. }) => {
                 self.excuse_after_leave(run, ended, reader, message)
             }
-            // Its last messages were still waiting for room.
-            Some(Exit::Left { .. }) => Some(Exemption::SenderGone),
+            // Its last messages were never queued, so its farewell does not count them.
+            Some(Exit::Left { .. }) => self
+                .excuse_after_leave(run, ended, reader, message)
+                .or_else(|| self.excuse_after_crash(run, ended, reader, message)),
             _ => self.excuse_after_crash(run, ended, reader, message),
         });
         self.ledger = ledger;

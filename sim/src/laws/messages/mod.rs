@@ -562,6 +562,16 @@ mod tests {
     }
 
     #[test]
+    fn a_leave_with_unsent_messages_excuses_only_those_in_flight() {
+        let leaves_at = |ms| {
+            let done = Done { last: 1, error: Some("1 message".into()), unsent: 1, timeout: None };
+            let leave = [Note::Leaves { until: at(ms) }, Note::Left(done)].map(|note| (ms, A, note));
+            violated_by_crash(ms, &[&[sent(1)], &leave[..]].concat())
+        };
+        assert_eq!([leaves_at(21_000), leaves_at(31_000)], [None, Some("count")]);
+    }
+
+    #[test]
     fn a_leave_answers_for_a_message_to_a_process_that_has_just_crashed() {
         let mut judge = judge(FaultLog::default(), StoreConfig::new());
         let (ms, by, note) = sent(1);
