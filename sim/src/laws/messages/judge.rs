@@ -104,9 +104,7 @@ impl MessageStep<'_> {
     /// Returns why a message that was sent at `at` through a relay may be lost: with a connection or a member on its way, and
     /// otherwise because a direct one has overtaken it.
     pub(super) fn loss_at_relay(&self, at: Instant) -> Option<Exemption> {
-        // A slow host can cause a relay, but loses nothing.
-        let fault = self.fault(Parties::Around(self.by.member), at).filter(|&it| it != Exemption::SlowHost);
-        fault.or(Some(Exemption::OvertakenRelay))
+        self.fault(Parties::Around(self.by.member), at).or(Some(Exemption::OvertakenRelay))
     }
 
     pub(super) fn has_slow_links(&self) -> bool {
@@ -126,10 +124,10 @@ impl MessageStep<'_> {
 
 /// Whether a message that was sent at `at`, or the report of its loss, may take longer than [`REACH`].
 fn may_be_delayed(faults: &FaultLog, parties: Parties, at: Instant) -> bool {
-    use Exemption::{BlackHole, BrokenStreams, FullQueue, SlowLink};
+    use Exemption::{BlackHole, BrokenStreams, Cut, FullQueue, Move, SlowHost, SlowLink};
     let delays = |exemption| {
         DISCONNECTS.contains(&exemption)
-            || matches!(exemption, BlackHole | BrokenStreams | SlowLink | FullQueue)
+            || matches!(exemption, Cut | Move | SlowHost | BlackHole | BrokenStreams | SlowLink | FullQueue)
     };
     faults.find(delays, parties, at).is_some()
 }
@@ -283,13 +281,16 @@ impl MessageJudge {
     ) -> Option<Exemption> {
         let disconnects = |exemption| DISCONNECTS.contains(&exemption);
         let loses = |exemption| disconnects(exemption) || exemption == Exemption::Crash;
-        if self.faults.find(disconnects, Parties::Path { from: run.member, to: reader }, since).is_some() {
+        let path = Parties::Path { from: run.member, to: reader };
+        let is_dropped = self.dropped_farewells.contains(&(run, reader));
+        let separates = |exemption| disconnects(exemption) || exemption == Exemption::Cut && is_dropped;
+        if self.faults.find(separates, path, since).is_some() {
             Some(Exemption::LostFarewell)
         } else if message.is_forwarded
             && self.faults.find(loses, Parties::Around(run.member), message.at).is_some()
         {
             Some(Exemption::LostForward)
-        } else if self.dropped_farewells.contains(&(run, reader)) {
+        } else if is_dropped {
             Some(Exemption::DroppedFarewell)
         } else {
             None

@@ -311,12 +311,10 @@ const FAULTS: &[Exemption] = {
     &[Interference, Cut, Crash, Move, BlackHole, BrokenStreams, SlowHost, Loss]
 };
 /// The causes for which a message on a connection may be lost. Packet loss is none, because TCP retransmits, and neither is
-/// a stall, because the connection is then replaced.
+/// a stall, because the connection is then replaced. A partition, a move or a slow host counts only by these effects.
 const DISCONNECTS: &[Exemption] = {
-    use Exemption::{
-        BrokenConnection, Cut, FalseDeath, Interference, Move, NoConnection, ReplacedLinks, SlowHost,
-    };
-    &[Interference, Cut, Move, SlowHost, BrokenConnection, FalseDeath, NoConnection, ReplacedLinks]
+    use Exemption::{BrokenConnection, FalseDeath, Interference, NoConnection, ReplacedLinks};
+    &[Interference, BrokenConnection, FalseDeath, NoConnection, ReplacedLinks]
 };
 /// The late effects of faults. They excuse little, so a law asks for them by name.
 const LINGERING: &[Exemption] = &[Exemption::DeadLink, Exemption::Relay];
@@ -529,7 +527,7 @@ mod tests {
                 faults.add(exemption, scope, at(20_000));
                 violated_in(judge(faults, StoreConfig::new()), notes.clone())
             };
-            for fault in [Exemption::Loss, Exemption::BlackHole, Exemption::BrokenStreams, Exemption::Crash] {
+            for &fault in FAULTS.iter().filter(|&&fault| fault != Exemption::Interference) {
                 assert_eq!(during(fault, Scope::All), Some(law), "{fault:?}");
             }
             assert_eq!(during(Exemption::BrokenConnection, Scope::Pair(1, 2)), Some(law));

@@ -110,10 +110,11 @@ pub(super) fn begun(
 
 /// Returns why a request that was sent at `start` may be lost before its handler begins.
 fn lost_request(step: &MessageStep<'_>, parties: Parties, start: Instant) -> Option<Exemption> {
-    use Exemption::{BlackHole, BrokenStreams, DeadLink, Leave, Loss, SlowLink};
+    use Exemption::{BlackHole, BrokenStreams, DeadLink, Leave, Loss, SlowHost, SlowLink};
     let fault = step.fault(parties, start);
     // A request on a connection that stalls is lost only if its receiver leaves before it arrives.
-    let stall = step.fault_among(&[BlackHole, BrokenStreams, SlowLink, Loss, DeadLink], parties, start);
+    let stall =
+        step.fault_among(&[BlackHole, BrokenStreams, SlowHost, SlowLink, Loss, DeadLink], parties, start);
     if fault == Some(Leave) && stall.is_none() {
         step.fault_among(DISCONNECTS, parties, start)
     } else {
