@@ -302,6 +302,11 @@ impl Program {
         })
     }
 
+    /// Returns the time of its last step, by the clock of its host.
+    pub(crate) fn clock(&self) -> Instant {
+        self.now
+    }
+
     /// Returns the members to which messages may currently take a relay.
     pub(crate) fn relayed_members(&self) -> impl Iterator<Item = u32> {
         self.talk.relayed_members().filter_map(|id| self.members.get(&id).copied())

@@ -87,6 +87,12 @@ fn a_process_need_not_deliver_a_broadcast_from_before_its_start() {
 }
 
 #[test]
+fn a_request_may_time_out_by_the_clock_of_its_caller() {
+    let text = "cluster 2 with links 80 ms\nrun 10 s\nask n0 -> n1 within 30 s\nrun 100 ms\nclock n0 forward 36 s\nrun 2 s";
+    assert_eq!(violated(text), None);
+}
+
+#[test]
 fn each_exemption_quotes_the_manual() {
     for exemption in Exemption::ALL {
         let path = format!("{}/../docs/{}", env!("CARGO_MANIFEST_DIR"), exemption.page());

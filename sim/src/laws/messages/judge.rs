@@ -28,6 +28,8 @@ const SHORT_BYTES: u64 = 1_024;
 /// One note for one law, with its context.
 pub(super) struct MessageStep<'a> {
     pub(super) now: Instant,
+    /// The time by the member's own clock, which may be wrong.
+    pub(super) clock: Instant,
     pub(super) by: MemberRun,
     pub(super) note: &'a Note,
     /// Missing messages before the one that was read; with [`Note::Settled`], after the last one of each series.
@@ -148,6 +150,8 @@ impl Tallies {
 
 /// Checks the guarantees of messaging against the notes of all programs.
 pub(crate) struct MessageJudge {
+    /// The time by the clock of the member whose notes are checked.
+    clock: Instant,
     faults: FaultLog,
     pub(super) views: Views,
     crossings: Crossings,
@@ -194,6 +198,7 @@ impl MessageJudge {
         let laws = laws();
         let tallies = Tallies(Rc::new(laws.iter().map(|law| (law.name, RefCell::default())).collect()));
         Self {
+            clock: Instant::ZERO,
             faults,
             views: Views::default(),
             crossings: Crossings::default(),
@@ -375,6 +380,7 @@ impl MessageJudge {
         for (law, (_, tally)) in self.laws.iter_mut().zip(self.tallies.0.iter()) {
             let step = MessageStep {
                 now,
+                clock: self.clock,
                 by,
                 note,
                 gaps: &gaps,
@@ -399,6 +405,7 @@ impl MessageJudge {
 impl Checker<Program> for MessageJudge {
     fn check(&mut self, step: &Step<'_, Program>) -> Result<(), Broken> {
         let by = step.machine.run();
+        self.clock = step.machine.clock();
         if matches!(step.call, Call::Start) {
             self.start(step.now, by);
         }

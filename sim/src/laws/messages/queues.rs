@@ -91,7 +91,7 @@ pub(super) fn begun(
         }
         Note::Ended { number, end: Ended::Failed { ref text, may_have_run } } => {
             let Some((start, asked)) = calls.remove(&(step.by, number)) else { return Ok(()) };
-            let exemption = if asked.deadline <= step.now {
+            let exemption = if asked.deadline <= step.now.max(step.clock) {
                 Some(Exemption::ShortTimeout)
             } else if step.leavers.contains(&step.by) {
                 // Its own calls end with it.
