@@ -157,6 +157,11 @@ fn reproduction(issue: Exemption, seed: u64) -> (&'static str, String) {
             "cluster 2 with inbox waits\nrun 10 s\nlinks 100 ms\npublish n1\npublish n0 10 of 60 KB\nrun 550 ms\n\
              blackhole n1\nrun 20 s\npublish n0\nrun 5 s",
         ),
+        Exemption::OldAddress => (
+            "wait",
+            "cluster 2 with inbox waits, links 20 ms\nrun 10 s\nreaddress n1\ntell n0 -> everyone 80 of 100 B every 100 ms\n\
+             run 20 s",
+        ),
         _ => panic!("the known issue {} needs a scenario here", issue.name()),
     };
     (law, text.into())

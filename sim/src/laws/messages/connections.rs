@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use swim_core::{Instant, StreamId, Transmit};
+use swim_core::{Addr, Instant, StreamId, Transmit};
 
 use super::{Exemption, FaultLog, Scope};
 use crate::{Arrival, Call, NodeId, Program, Step};
@@ -37,6 +37,8 @@ struct End {
     peer: NodeId,
     /// Number of the connection, which both ends share; `None` until it is established.
     connection: Option<u64>,
+    /// Whether it was dialled to an address that the peer has given up.
+    has_old_address: bool,
     carries_messages: bool,
     writes: u32,
     /// Time of the last arrival or write.
@@ -78,6 +80,7 @@ impl Connections {
                     let end = End {
                         peer,
                         connection: Some(connection),
+                        has_old_address: false,
                         carries_messages: false,
                         writes: 0,
                         active: step.now,
@@ -110,9 +113,16 @@ impl Connections {
     fn record_output(&mut self, step: &Step<'_, Program>, transmit: &Transmit, faults: &FaultLog) {
         match *transmit {
             Transmit::Connect { stream, ref to } if step.machine.talk().carries_messages(stream) => {
-                if let Some(peer) = step.machines.at(to).filter(|&peer| step.machines.is_running(peer)) {
-                    let end =
-                        End { peer, connection: None, carries_messages: true, writes: 0, active: step.now };
+                let listener = step.machines.at(to).filter(|&peer| step.machines.is_running(peer));
+                if let Some(peer) = listener.or_else(|| moved_from(step, to)) {
+                    let end = End {
+                        peer,
+                        connection: None,
+                        has_old_address: listener.is_none(),
+                        carries_messages: true,
+                        writes: 0,
+                        active: step.now,
+                    };
                     self.ends.insert((step.node, stream), end);
                 }
             }
@@ -141,7 +151,9 @@ impl Connections {
             let failed_dials = self.failed_dials.entry((step.node, end.peer)).or_default();
             *failed_dials += 1;
             if *failed_dials >= DIALS_MAX {
-                faults.add(Exemption::NoConnection, scope, step.now);
+                let exemption =
+                    if end.has_old_address { Exemption::OldAddress } else { Exemption::NoConnection };
+                faults.add(exemption, scope, step.now);
             }
             return;
         };
@@ -154,4 +166,13 @@ impl Connections {
             faults.add(Exemption::BrokenConnection, scope, step.now);
         }
     }
+}
+
+/// Returns the running process that a dialer still knows under an address at which nobody listens.
+fn moved_from(step: &Step<'_, Program>, addr: &Addr) -> Option<NodeId> {
+    let known = step.machine.talk().node().members().filter(|member| member.addr() == *addr);
+    known.filter_map(|member| step.machine.view_of(member.name())).find_map(|(run, _)| {
+        let peer = NodeId(run.member);
+        (step.machines.get(peer)?.run() == run && step.machines.is_running(peer)).then_some(peer)
+    })
 }

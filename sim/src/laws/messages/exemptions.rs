@@ -328,6 +328,12 @@ exemptions! {
         reason: "Only a connection that both ends have opened is replaced without loss.",
         manual: "known-issues.md", "A connection that stalls before both ends have completed its handshake is not replaced without loss.",
     }
+    OldAddress = "old-address" {
+        cause: "Three dials in a row have failed, the last one to an address that its running member has given up.",
+        end: "It covers only what was sent until a second after that.",
+        reason: "The sender gives up on its queue before it learns the new address.",
+        manual: "known-issues.md", "A sender gives up after three refused dials, even if its receiver has only changed its address.",
+    }
 }
 
 /// Time after a fault within which connections may still break, or be missing.
@@ -354,7 +360,7 @@ impl Exemption {
             | Self::SlowLink
             | Self::Loss => RECOVERY,
             Self::DeadLink | Self::Relay => LINK_RENEWAL,
-            Self::NoConnection => Duration::from_secs(1),
+            Self::NoConnection | Self::OldAddress => Duration::from_secs(1),
             // A member tests an old connection for a second, and its peer uses that connection until the FIN arrives.
             Self::ReplacedLinks => Duration::from_secs(5),
             _ => Duration::ZERO,

@@ -313,8 +313,8 @@ const FAULTS: &[Exemption] = {
 /// The causes for which a message on a connection may be lost. Packet loss is none, because TCP retransmits, and neither is
 /// a stall, because the connection is then replaced. A partition, a move or a slow host counts only by these effects.
 const DISCONNECTS: &[Exemption] = {
-    use Exemption::{BrokenConnection, FalseDeath, Interference, NoConnection, ReplacedLinks};
-    &[Interference, BrokenConnection, FalseDeath, NoConnection, ReplacedLinks]
+    use Exemption::{BrokenConnection, FalseDeath, Interference, NoConnection, OldAddress, ReplacedLinks};
+    &[Interference, BrokenConnection, FalseDeath, NoConnection, ReplacedLinks, OldAddress]
 };
 /// The late effects of faults. They excuse little, so a law asks for them by name.
 const LINGERING: &[Exemption] = &[Exemption::DeadLink, Exemption::Relay];
