@@ -1,8 +1,11 @@
 //! The laws of messages judge again after each fault, and beside it where it has no effect.
 
+use std::cell::Cell;
 use std::fs;
+use std::rc::Rc;
 
-use sim::messages::Exemption;
+use sim::Step;
+use sim::messages::{Exemption, Note, Program};
 use sim::scenario::{Outcome, Scenario};
 
 const SEED: u64 = 1;
@@ -123,11 +126,8 @@ fn a_full_inbox_reports_the_losses_of_three_runs() {
 }
 
 /// Returns the law that a known issue violates, and a scenario in which it does so for some seed.
-fn reproduction(issue: Exemption, seed: u64) -> (&'static str, String) {
-    let (law, text) = match issue {
-        // A thief claims a later epoch of a member, which raises its epoch to refute that. Few seeds lead to that.
-        // `sim sweep --class b --json` finds another one, with `raised-epoch` in its line.
-        Exemption::RaisedEpoch => return ("count", sim::thefts::text(RAISING_SEED + seed)),
+fn reproduction(issue: Exemption) -> (&'static str, &'static str) {
+    match issue {
         Exemption::CrossedClose => (
             "flush",
             "cluster 2 with links 100 ms\nrun 10 s\ntell n0 -> n1 1\nrun 60.65 s\ntell n0 -> n1 1\nflush n0\nrun 5 s",
@@ -163,20 +163,16 @@ fn reproduction(issue: Exemption, seed: u64) -> (&'static str, String) {
              run 20 s",
         ),
         _ => panic!("the known issue {} needs a scenario here", issue.name()),
-    };
-    (law, text.into())
+    }
 }
-
-/// First seed of class `b` in which a reader counts messages again after a raised epoch.
-const RAISING_SEED: u64 = 71;
 
 #[depth::large_test]
 fn each_known_issue_still_violates_its_law() {
-    for &issue in Exemption::ALL.iter().filter(|exemption| exemption.is_known_issue()) {
+    for &issue in Exemption::ALL.iter().filter(|&&it| it.is_known_issue() && it != Exemption::RaisedEpoch) {
+        let (law, text) = reproduction(issue);
+        let scenario = Scenario::parse("test", text, None).expect("a valid scenario");
         let violates = |seed| {
-            let (law, text) = reproduction(issue, seed);
-            let scenario = Scenario::parse("test", &text, None).expect("a valid scenario");
-            let outcome = scenario.run(scenario.seed().unwrap_or(seed), Vec::new(), Vec::new(), &mut |_| {});
+            let outcome = scenario.run(seed, Vec::new(), Vec::new(), &mut |_| {});
             assert_eq!(outcome.explanation, None, "seed {seed}:\n{text}");
             outcome.judgements.needed(law, issue) > 0
         };
@@ -186,4 +182,35 @@ fn each_known_issue_still_violates_its_law() {
             issue.name()
         );
     }
+}
+
+/// A thief claims a later epoch of a member, which raises its epoch to refute that. The laws of messages do not judge beside
+/// a thief, and a raise after its ban is rare, so this test reads the notes itself.
+#[depth::large_test]
+fn a_raised_epoch_still_reports_messages_that_were_read() {
+    let text = "cluster 4 sealed with identities\nrun 10 s\ntell everyone -> everyone 5\nrun 1 s\ncrash n2\n\
+                steal n2 every 10 ms for 2 s\nrun 2 s\nban n2 at n0\nrun 10 s";
+    let scenario = Scenario::parse("test", text, None).expect("a valid scenario");
+    let counts_again = |seed| {
+        let found = Rc::new(Cell::new(false));
+        let shared = Rc::clone(&found);
+        let watcher = move |step: &Step<'_, Program>| {
+            if let [earlier @ .., Note::Missed { from: sender, topic: 0, count: 5 }] = step.machine.notes() {
+                let has_read = |wanted| {
+                    earlier.iter().any(|note| {
+                        matches!(*note, Note::Read { from, topic: 0, number, .. } if (from.member, number) == (*sender, wanted))
+                    })
+                };
+                shared.set(shared.get() || (1..=5).all(has_read));
+            }
+            Ok(())
+        };
+        let outcome = scenario.run(seed, Vec::new(), vec![Box::new(watcher)], &mut |_| {});
+        assert_eq!(outcome.explanation, None, "seed {seed}:\n{text}");
+        found.get()
+    };
+    assert!(
+        (0..20).any(counts_again),
+        "raised-epoch is fixed: remove the exemption, and its entry in Known issues"
+    );
 }
