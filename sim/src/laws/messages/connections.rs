@@ -168,8 +168,8 @@ impl Connections {
     }
 }
 
-/// Returns the running process that a dialer still knows under an address at which nobody listens.
-fn moved_from(step: &Step<'_, Program>, addr: &Addr) -> Option<NodeId> {
+/// Returns the running process that a member still knows under an address at which nobody listens.
+pub(super) fn moved_from(step: &Step<'_, Program>, addr: &Addr) -> Option<NodeId> {
     let known = step.machine.talk().node().members().filter(|member| member.addr() == *addr);
     known.filter_map(|member| step.machine.view_of(member.name())).find_map(|(run, _)| {
         let peer = NodeId(run.member);

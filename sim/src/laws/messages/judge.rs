@@ -5,10 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
-use swim_core::{Fact, Incarnation, Instant, State};
+use swim_core::{Fact, Incarnation, Instant, State, Transmit};
 use swim_talk::StoreConfig;
 
-use super::connections::Connections;
+use super::connections::{Connections, moved_from};
 use super::crossings::Crossings;
 use super::delivery::{Expected, Gap, Ledger};
 use super::links::REACH;
@@ -288,7 +288,9 @@ impl MessageJudge {
         let loses = |exemption| disconnects(exemption) || exemption == Exemption::Crash;
         let path = Parties::Path { from: run.member, to: reader };
         let is_dropped = self.dropped_farewells.contains(&(run, reader));
-        let separates = |exemption| disconnects(exemption) || exemption == Exemption::Cut && is_dropped;
+        let separates = |exemption| {
+            disconnects(exemption) || is_dropped && matches!(exemption, Exemption::Cut | Exemption::Move)
+        };
         if self.faults.find(separates, path, since).is_some() {
             Some(Exemption::LostFarewell)
         } else if message.is_forwarded
@@ -432,6 +434,15 @@ impl Checker<Program> for MessageJudge {
         self.connections.record(step, &self.faults);
         for to in step.machine.relayed_members() {
             self.views.record_relay(step.now, by.member, to);
+        }
+        // The network gives no notice of a datagram to an address without a listener.
+        for sent in step.sent.iter().filter(|_| self.leavers.contains(&by)) {
+            if let Transmit::Datagram { ref to } = sent.transmit
+                && step.machines.at(to).is_none()
+                && let Some(NodeId(reader)) = moved_from(step, to)
+            {
+                self.dropped_farewells.insert((by, reader));
+            }
         }
         self.notes.unread(step.machine).iter().try_for_each(|note| self.check_note(step.now, by, note))
     }
