@@ -76,15 +76,13 @@ expect_known_issue() {
 
 # sweep_with_known_issues SIM CLASS FIRST_SEED COUNT is like sweep, but expects each seed of a known issue to show that issue.
 sweep_with_known_issues() {
-    local next=$3 end=$(($3 + $4)) status=0 listed line class seed text
-    mapfile -t listed < <(known_issues | sort -k2,2n)
-    for line in "${listed[@]}"; do
-        read -r class seed text <<<"$line"
+    local next=$3 end=$(($3 + $4)) status=0 class seed text
+    while read -r class seed text <&3; do
         if [ "$class" != "$2" ] || [ "$seed" -lt "$next" ] || [ "$seed" -ge "$end" ]; then continue; fi
         [ "$seed" = "$next" ] || sweep "$1" "$2" "$next" $((seed - next)) || status=1
         expect_known_issue "$1" "$2" "$seed" "$text" || status=1
         next=$((seed + 1))
-    done
+    done 3< <(known_issues | sort -k2,2n)
     [ "$next" = "$end" ] || sweep "$1" "$2" "$next" $((end - next)) || status=1
     return "$status"
 }
