@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::facts::{INBOX, OVERHEAD, Sent, WINDOW};
 use super::{Facts, Law, Subject, Verdict};
 use crate::BROADCAST_REPAIR;
-use crate::history::{Inbox, Item, Job, Message, seconds};
+use crate::history::{Flush, Inbox, Item, Job, Message, seconds};
 use crate::plan::{How, Serve, To, is_many};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -70,7 +70,7 @@ fn judge_refusals(facts: &Facts<'_>, process: usize, verdict: &mut Verdict) {
             "Leaving" => facts.ending(process) <= *at,
             // Manual: "`tell` returns `Full`; subscribers get `Missed`; responses wait"
             // Manual: "`tell` returns `Full` once 4 MiB are queued, and `broadcast` once 256 broadcasts or 1 MiB are."
-            // Manual: "while a subscriber applies backpressure"
+            // Manual: "while a subscriber applies [backpressure]"
             "Full" => {
                 let backlogs = backlogs.get_or_insert_with(|| facts.backlogs(process, |_| true));
                 let streams =
@@ -236,9 +236,10 @@ impl Reading<'_> {
                 || !facts.is_connected(message.process, self.inbox.process)
                 || self.has_twin();
             // Manual: "Broadcasts and calls are not ordered relative to `tell` and `publish`."
-            // Manual: "`publish` and a `tell` to selected members can overtake each other on one topic, with `coalesce`"
-            let is_selected =
-                coalesces && matches!(&message.how, Some(How::Tell(to)) if *to != Some(To::All));
+            // Manual: "`publish` and a `tell` to selected members can overtake each other on one topic, with `coalesce` or over 64
+            // subscribers."
+            let is_selected = (coalesces || facts.has_forwarders())
+                && matches!(&message.how, Some(How::Tell(to)) if *to != Some(To::All));
             let series = (message.is_broadcast(), is_selected, is_by_topic.then_some(&message.topic));
             let Some((earlier, earlier_stamp)) = last.insert(series, (number, stamp)) else { continue };
             // Two tasks have no order while both wait.
@@ -386,6 +387,15 @@ impl Reading<'_> {
         // Manual: "If it has sent anything meanwhile, its next `flush` or `leave` fails."
         if message.is_joining && accepted >= facts.process(sender).started + 4.0 {
             return confirmation.is_some() && !message.is_broadcast();
+        }
+        // Manual: "`Missed` counts only messages whose publisher knew the subscriber."
+        let has_failed_early = |flush: &Flush| {
+            flush.process == sender
+                && flush.is_leave
+                && matches!(flush.result, Some((at, Err(_))) if at < facts.since(sender))
+        };
+        if message.is_joining && facts.history.flushes.iter().any(has_failed_early) {
+            return false;
         }
         if !facts.is_in_cluster(sender, message.began) {
             return false;

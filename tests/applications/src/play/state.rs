@@ -66,9 +66,9 @@ impl<N: Number> Process<N> {
                 None => store.remove(&key),
             };
             if size > STORE_BYTES {
-                result.ok()?
+                result.ok()?;
             } else {
-                self.unless_leaving(result)?
+                self.unless_leaving(result)?;
             }
             Some(Place::Key { owner: self.handle.name().to_string(), key })
         })
