@@ -102,6 +102,21 @@ async def test_a_paused_receiver_is_named_and_the_others_get_theirs(member, pyth
         paused.process.kill()
 
 
+async def test_a_message_that_a_full_send_queue_refuses_does_not_fail_the_next_flush(member, python_member):
+    body = '        frames = cluster.subscribe("frames")\n        await asyncio.Event().wait()'
+    async with member("alice", preset="wan") as alice, python_member("paused", body, alice) as paused:
+        await alice.reading("frames", timeout=100)
+        alice.tell("frames", b"", to="paused")
+        await alice.flush(timeout=100)
+        paused.process.send_signal(signal.SIGSTOP)
+        await asyncio.to_thread(os.waitid, os.P_PID, paused.process.pid, os.WSTOPPED | os.WNOWAIT)
+        with pytest.raises(swim.Unanswered, match="send queue"):
+            sum(alice.tell("frames", bytes(500_000), to="paused") for _ in range(200))
+        paused.process.send_signal(signal.SIGCONT)
+        await alice.flush(timeout=100)
+        paused.process.kill()
+
+
 START = 'member("tests", "bob", key=sys.argv[1], bind="127.0.0.1:0", join=sys.argv[2], preset="local")'
 SEND = 'for number in range(20): bob.tell("data", bytes([number]) * 100_000, to="alice")'
 ENDINGS = {

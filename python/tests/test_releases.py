@@ -188,7 +188,7 @@ def test_no_drawn_value_fares_worse_than_with_an_earlier_release(releases):
             if is_worse:
                 failures.append(f"TEST_SEED={seed}: {value!r} is {now}; with {version} {before}")
     assert not failures, "\n".join(failures)
-    assert len(outcomes) == 6
+    assert len(outcomes) == 8
     assert min(outcomes.values()) > outcomes.total() / 30
 
 
