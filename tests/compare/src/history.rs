@@ -2,13 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use applications::history::{History, Item, Job, Place, Reply};
+use applications::history::{History, Inbox, Item, Job, Place, Reply};
 use applications::{Outcome, Plan};
 
 use crate::seen::{Figure, Measure, Run, Seen};
-
-/// Number of messages whose time counts. A release that delivers more of a backlog would otherwise seem slower.
-const TIMED: usize = 10;
 
 pub fn measure(plan: &Plan, history: &History) -> Run {
     let mut seen = Seen::default();
@@ -37,11 +34,13 @@ pub fn measure(plan: &Plan, history: &History) -> Run {
     run
 }
 
-/// Each message is an attempt for each member that ever has an inbox for its topic.
+/// Each message is an attempt for each member that ever has an inbox for its topic. One that coalesces reads fewer messages of a
+/// quicker sender, so only its laws count.
 fn measure_messages(history: &History, seen: &mut Seen) {
     let name = |inbox: usize| history.processes[history.inboxes[inbox].process].name.as_str();
     let mut arrivals = BTreeMap::new();
-    for (number, inbox) in history.inboxes.iter().enumerate() {
+    let counts = |inbox: &Inbox| !inbox.subscription().is_some_and(|step| step.coalesce);
+    for (number, inbox) in history.inboxes.iter().enumerate().filter(|(_, inbox)| counts(inbox)) {
         for (at, item) in &inbox.items {
             if let Item::Message(message, _) = item {
                 arrivals.entry((*message, name(number))).or_insert(*at);
@@ -53,15 +52,12 @@ fn measure_messages(history: &History, seen: &mut Seen) {
             arrivals.entry((message, name(handler.inbox))).or_insert(handler.began);
         }
     }
-    let what = |message: usize| match (history.messages[message].is_broadcast(), message < TIMED) {
-        (true, true) => "broadcast",
-        (true, false) => "later broadcast",
-        (false, true) => "message",
-        (false, false) => "later message",
-    };
+    let what =
+        |message: usize| if history.messages[message].is_broadcast() { "broadcast" } else { "message" };
     for (number, message) in history.messages.iter().enumerate() {
-        let inboxes =
-            (0..history.inboxes.len()).filter(|&it| history.inboxes[it].options().covers(&message.topic));
+        let inboxes = (0..history.inboxes.len()).filter(|&it| {
+            counts(&history.inboxes[it]) && history.inboxes[it].options().covers(&message.topic)
+        });
         seen.expect(what(number), inboxes.map(name).collect::<BTreeSet<_>>().len());
         seen.expect("send", 1);
         if let Some((_, result)) = &message.result {
@@ -70,11 +66,14 @@ fn measure_messages(history: &History, seen: &mut Seen) {
         }
     }
     for ((message, _), at) in arrivals {
-        seen.end(what(message), Ok(if message < TIMED { at - history.messages[message].began } else { 0.0 }));
+        seen.end(what(message), Ok(at - history.messages[message].began));
     }
 }
 
 fn measure_calls(history: &History, seen: &mut Seen) {
+    // The error of a failing handler is what its caller should get.
+    let refuses =
+        history.inboxes.iter().any(|inbox| inbox.service().is_some_and(|step| step.failure.is_some()));
     for call in &history.calls {
         let what = if call.step.ask_many { "stream" } else { "call" };
         let error = call.replies.iter().find_map(|reply| match reply {
@@ -83,6 +82,7 @@ fn measure_calls(history: &History, seen: &mut Seen) {
         });
         seen.expect(what, 1);
         match (call.end, error) {
+            (_, Some(kind)) if refuses && kind == "Refused" => {}
             (_, Some(kind)) => seen.end(what, Err(kind)),
             (Some((at, _)), None) if call.has_succeeded() => seen.end(what, Ok(at - call.began)),
             _ => {}

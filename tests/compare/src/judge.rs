@@ -50,13 +50,19 @@ impl Difference<'_> {
     fn pairs(&self) -> impl Iterator<Item = (Figure, Figure)> {
         let absent = (!matches!(self.measure, Measure::Seconds(_))).then(Figure::default);
         let figure = move |run: &Run| run.figures.get(self.measure).copied().or(absent);
-        // A wrong result may be quicker than a right one, or have fewer errors.
-        let is_fair = |(_, old): &(&Run, &Run)| matches!(self.measure, Measure::Broken(_)) || old.is_right();
-        self.new
-            .iter()
-            .zip(self.old)
-            .filter(is_fair)
-            .filter_map(move |(new, old)| figure(new).zip(figure(old)))
+        let runs = self.new.iter().zip(self.old).filter(|(new, old)| self.is_comparable(new, old));
+        runs.filter_map(move |(new, old)| figure(new).zip(figure(old)))
+    }
+
+    fn is_comparable(&self, new: &Run, old: &Run) -> bool {
+        // A wrong result may be quicker than a right one, or hide another error.
+        if !old.is_right() {
+            return false;
+        }
+        let Measure::Seconds(what) = self.measure else { return true };
+        // A release that also delivers the end of a backlog has a higher median, and is not slower.
+        let failed = |run: &Run| run.figures.get(&Measure::Failed(what)).copied().unwrap_or_default();
+        failed(old).value - failed(new).value <= 0.05 * failed(old).of as f64
     }
 
     fn mean(&self, value: impl Fn(Figure, Figure) -> f64) -> f64 {
