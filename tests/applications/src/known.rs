@@ -106,10 +106,8 @@ pub const SWITCHES: &[Switch] = &[
                 matches!(item, Item::Message(read, Some(_)) if facts.history.messages[*read].process == message.process
                     && facts.history.messages[*read].began > message.began)
             };
-            message.is_broadcast()
-                && !facts.is_retained(message)
-                && !inbox.items.iter().any(is_later)
-                && facts.history.bytes_sent() > 4e6
+            let is_crowded = facts.history.bytes_sent() > 4e6 || facts.history.messages.len() > 1_000;
+            message.is_broadcast() && is_crowded && !inbox.items.iter().any(is_later)
         }),
     },
     Switch {
@@ -158,6 +156,24 @@ pub const SWITCHES: &[Switch] = &[
             matches!(write.place, Place::Key { .. })
                 && holders.any(|(holder, it)| {
                     is_rerun(facts, holder) && holder != write.process && it.started > write.at
+                })
+        }),
+    },
+    Switch {
+        name: "N9",
+        fault: "A flush succeeds at once if the member writes the same channel again meanwhile.",
+        laws: &[Law::Durable],
+        trigger: Trigger::Write(|facts, write| {
+            let mut flushes =
+                facts.history.flushes.iter().filter(|it| it.process == write.process && it.has_succeeded());
+            matches!(write.place, Place::Channel(_))
+                && flushes.any(|flush| {
+                    let is_rewrite =
+                        |later: &Write| later.process == write.process && later.place == write.place;
+                    let mut later = facts.history.writes[flush.writes..].iter();
+                    later.any(|it| {
+                        is_rewrite(it) && flush.result.as_ref().is_some_and(|(end, _)| it.at <= *end)
+                    })
                 })
         }),
     },
