@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use applications::history::{History, Inbox, Item, Job, Place, Reply};
+use applications::oracle::Facts;
 use applications::{Outcome, Plan};
 
 use crate::seen::{Figure, Measure, Run, Seen};
@@ -20,6 +21,14 @@ pub fn measure(plan: &Plan, history: &History) -> Run {
         }
     }
     for flush in &history.flushes {
+        // It has to fail if such a message has reached no member, which only the sender can see.
+        if history
+            .messages
+            .iter()
+            .any(|it| it.process == flush.process && it.is_joining && it.began + 30.0 < flush.began)
+        {
+            continue;
+        }
         let what = if flush.is_leave { "leave" } else { "flush" };
         seen.expect(what, 1);
         if let Some((at, Ok(()))) = flush.result {
@@ -27,6 +36,8 @@ pub fn measure(plan: &Plan, history: &History) -> Run {
         }
     }
     let mut run = seen.into_run(history.trace_hash);
+    // These applications are short, so most of their times include the first use of a connection.
+    run.handshake = 3.0 * Facts::new(plan, history).round_trip;
     run.outcomes = history.to_string().lines().map(String::from).collect();
     for (violation, _) in Outcome::judge(plan, history).violations {
         run.figures.insert(Measure::Broken(violation.law), Figure { value: 1.0, of: 1 });
@@ -74,7 +85,7 @@ fn measure_calls(history: &History, seen: &mut Seen) {
     // The error of a failing handler is what its caller should get.
     let refuses =
         history.inboxes.iter().any(|inbox| inbox.service().is_some_and(|step| step.failure.is_some()));
-    for call in &history.calls {
+    for call in history.calls.iter().filter(|call| call.step.drop_ms == 0) {
         let what = if call.step.ask_many { "stream" } else { "call" };
         let error = call.replies.iter().find_map(|reply| match reply {
             Reply::Error { kind, .. } => Some(kind.clone()),

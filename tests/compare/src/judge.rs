@@ -84,7 +84,7 @@ impl Difference<'_> {
     fn exceeds(&self, errors: f64) -> bool {
         // What hardly a user would notice.
         let floor = match self.measure {
-            Measure::Seconds(_) => 0.02 + 0.25 * self.before(),
+            Measure::Seconds(_) => 0.02 + 0.25 * self.before() + self.new[0].handshake,
             _ => (0.01 * self.attempts()).max(0.5),
         };
         let rise = self.rise();

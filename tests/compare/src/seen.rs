@@ -11,6 +11,8 @@ pub struct Run {
     /// The result of each attempt, in order.
     pub outcomes: Vec<String>,
     pub trace_hash: u128,
+    /// Seconds by which a time may depend on whether other traffic has already opened a connection.
+    pub handshake: f64,
 }
 
 impl Run {
@@ -92,6 +94,6 @@ impl Seen {
                 add(Measure::Seconds(what), median);
             }
         }
-        Run { figures, outcomes: self.outcomes, trace_hash }
+        Run { figures, outcomes: self.outcomes, trace_hash, handshake: 0.0 }
     }
 }
