@@ -4,7 +4,7 @@
 
 use crate::history::{Call, Inbox, Item, Message, Place, Reply, Write};
 use crate::oracle::{Facts, Law, Subject, Violation};
-use crate::plan::{To, is_many};
+use crate::plan::{End, How, To, is_many};
 
 /// A known fault.
 pub struct Switch {
@@ -108,6 +108,27 @@ pub const SWITCHES: &[Switch] = &[
             };
             let is_crowded = facts.history.bytes_sent() > 4e6 || facts.history.messages.len() > 1_000;
             message.is_broadcast() && is_crowded && !inbox.items.iter().any(is_later)
+        }),
+    },
+    Switch {
+        name: "N11",
+        fault: "A forwarded message to selected members overtakes a long one that fills the send queue.",
+        laws: &[Law::Order],
+        trigger: Trigger::Pair(|facts, _, pair| {
+            let is_selected =
+                |message: &&Message| matches!(message.how, Some(How::Tell(Some(To::Matching | To::Nearest))));
+            facts.has_forwarders() && pair.iter().all(is_selected) && facts.history.bytes_sent() > 2e6
+        }),
+    },
+    Switch {
+        name: "N10",
+        fault: "A handler that the end of `main` drops refuses its request, which is then not retried.",
+        laws: &[Law::Answered],
+        trigger: Trigger::Call(|facts, call| {
+            call.replies.iter().any(|reply| {
+                matches!(reply, Reply::Error { from: Some(member), kind, .. }
+                    if kind == "Refused" && facts.member(member).end == Some(End::Return))
+            })
         }),
     },
     Switch {

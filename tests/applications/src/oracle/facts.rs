@@ -166,7 +166,8 @@ impl Facts<'_> {
     }
 
     /// Returns whether a message to all members travels through some of them.
-    pub(super) fn has_forwarders(&self) -> bool {
+    #[must_use]
+    pub fn has_forwarders(&self) -> bool {
         self.members.len() > if self.plan.forwards { 2 } else { 64 }
     }
 

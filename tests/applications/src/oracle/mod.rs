@@ -1,4 +1,4 @@
-//! Judges a [`History`] by the manual. It knows the plan and what the applications have seen, and nothing of the implementation.
+//! Judges a [history](crate::history) by the manual. It knows the plan and what the applications have seen, and nothing of the implementation.
 //!
 //! Each exemption has a comment that begins with `Manual:` and quotes its sentence. A test looks that sentence up.
 
