@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 pub use self::facts::Facts;
-use crate::history::{Flush, Process};
+use crate::history::{Flush, Place, Process};
 use crate::plan::{How, is_many};
 
 macro_rules! laws {
@@ -179,6 +179,11 @@ fn must_succeed(facts: &Facts<'_>, flush: &Flush) -> bool {
     if history.bytes_sent() > facts::WINDOW / 2.0
         && history.inboxes.iter().any(|inbox| inbox.options().waits())
     {
+        return false;
+    }
+    // Manual: "State channel writes get the full 8 s."
+    let mut writes = history.writes.iter().filter(|write| write.process == flush.process);
+    if flush.timeout < 8.0 && writes.any(|write| matches!(write.place, Place::Channel(_))) {
         return false;
     }
     // Manual: "After a timeout, the error names each member with unacknowledged data."

@@ -216,8 +216,10 @@ fn run(cluster: &mut Cluster, world: &World, nodes: &[Node]) {
         if history.records() > mem::replace(&mut records, history.records()) {
             active_until = active_until.max(now);
         }
-        // The handlers of such a call may run until its timeout.
-        for call in history.calls.iter().filter(|call| call.step.run_to_end) {
+        // The handlers of such a call may run until its timeout, because they are not cancelled or miss the cancellation.
+        for call in
+            history.calls.iter().filter(|it| it.step.run_to_end || it.step.ask_many && !it.has_succeeded())
+        {
             active_until = active_until.max(call.began + seconds(call.step.timeout()));
         }
         let mut rest = if plan.faults.is_empty() { REST } else { REST_AFTER_FAULTS };
