@@ -91,9 +91,11 @@ fn measure_calls(history: &History, seen: &mut Seen) {
             Reply::Error { kind, .. } => Some(kind.clone()),
             _ => None,
         });
+        if refuses && error.as_deref() == Some("Refused") {
+            continue;
+        }
         seen.expect(what, 1);
         match (call.end, error) {
-            (_, Some(kind)) if refuses && kind == "Refused" => {}
             (_, Some(kind)) => seen.end(what, Err(kind)),
             (Some((at, _)), None) if call.has_succeeded() => seen.end(what, Ok(at - call.began)),
             _ => {}
