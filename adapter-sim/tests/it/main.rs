@@ -8,6 +8,7 @@ mod handles;
 mod host;
 mod net;
 mod programs;
+mod schemas;
 mod starts;
 mod stores;
 mod written_for_0_5;

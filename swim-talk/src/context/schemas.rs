@@ -106,12 +106,18 @@ impl Schemas {
 }
 
 impl Context {
-    /// Requests the schema of a received message from its sender, unless it is known or was requested.
+    /// Requests the schema of a received message from its sender, unless it is known or another live member was asked.
     pub(crate) fn request_schema(&mut self, from: MemberId, schema: Option<&SenderSchema>) {
         let Some(&SenderSchema { hash, .. }) = schema else { return };
-        let Schemas { requested, .. } = &self.schemas;
-        if self.schemas.text(hash).is_none() && !requested.contains_key(&hash) && requested.len() < KNOWN_MAX
-        {
+        if self.schemas.text(hash).is_some() {
+            return;
+        }
+        let should_ask = match self.schemas.requested.get(&hash) {
+            // Broadcasts outlive their senders, so the first one may be from a member that cannot respond.
+            Some(request) => !self.is_live(request.from) && self.is_live(from),
+            None => self.schemas.requested.len() < KNOWN_MAX,
+        };
+        if should_ask {
             self.schemas.requested.insert(hash, SchemaRequest { from, due: self.now + RETRY, count: 1 });
             self.send_schema_request(from, hash);
         }
