@@ -60,9 +60,11 @@ impl Difference<'_> {
             return false;
         }
         let Measure::Seconds(what) = self.measure else { return true };
-        // A release that also delivers the end of a backlog has a higher median, and is not slower.
-        let failed = |run: &Run| run.figures.get(&Measure::Failed(what)).copied().unwrap_or_default();
-        failed(old).value - failed(new).value <= 0.05 * failed(old).of as f64
+        // A release that also delivers the end of a backlog has a higher median and busier links, and is not slower.
+        [what, "message"].into_iter().all(|what| {
+            let failed = |run: &Run| run.figures.get(&Measure::Failed(what)).copied().unwrap_or_default();
+            failed(old).value - failed(new).value <= 0.05 * failed(old).of as f64
+        })
     }
 
     fn mean(&self, value: impl Fn(Figure, Figure) -> f64) -> f64 {
