@@ -240,7 +240,9 @@ impl Reading<'_> {
             // subscribers."
             let is_selected = (coalesces || facts.has_forwarders())
                 && matches!(&message.how, Some(How::Tell(to)) if *to != Some(To::All));
-            let series = (message.is_broadcast(), is_selected, is_by_topic.then_some(&message.topic));
+            // Manual: "A forwarded message can also be overtaken by a `tell` to one member, or overtake it."
+            let route = (is_selected, self.is_forwarded(message));
+            let series = (message.is_broadcast(), route, is_by_topic.then_some(&message.topic));
             let Some((earlier, earlier_stamp)) = last.insert(series, (number, stamp)) else { continue };
             // Two tasks have no order while both wait.
             let is_overtaken = number < earlier
