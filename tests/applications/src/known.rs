@@ -137,10 +137,11 @@ pub const SWITCHES: &[Switch] = &[
         laws: &[Law::Readable],
         trigger: Trigger::Inbox(|facts, inbox, _| {
             let own = facts.member(facts.name(inbox.process)).newer_types;
-            // A service has one counter for all senders.
-            facts.history.messages.iter().any(|message| {
-                let is_away = !facts.stays(message.process) || !facts.is_calm();
-                is_away && facts.member(facts.name(message.process)).newer_types != own
+            // A service has one counter for all senders and callers.
+            let senders = facts.history.messages.iter().map(|message| message.process);
+            senders.chain(facts.history.calls.iter().map(|call| call.process)).any(|sender| {
+                let is_away = !facts.stays(sender) || !facts.is_calm();
+                is_away && facts.member(facts.name(sender)).newer_types != own
             })
         }),
     },
@@ -207,7 +208,8 @@ pub const SWITCHES: &[Switch] = &[
                 facts.history.processes.iter().enumerate().filter(|(other, _)| *other != write.process);
             matches!(write.place, Place::Channel(_))
                 && others.any(|(_, it)| {
-                    it.ended > Some(write.at) && it.ending < facts.process(write.process).ended
+                    it.ended > Some(write.at)
+                        && it.ending < facts.process(write.process).ended.map(|at| at + facts.settle)
                 })
         }),
     },
