@@ -242,6 +242,13 @@ impl<T: Transport> Links<T> {
         open.map(|link| link.wire.epoch()).max()
     }
 
+    /// Returns whether a link to this epoch of a member was established after a time, and is still open.
+    pub(crate) fn has_opened_after(&self, member: MemberId, epoch: Epoch, time: Instant) -> bool {
+        let mut open =
+            self.links.values().filter(|link| link.wire.peer() == member && link.state.is_established());
+        open.any(|link| link.wire.epoch() == epoch && link.times.opened > time)
+    }
+
     /// Rule "no earlier epoch": drops the links to earlier epochs of a member.
     pub(crate) fn break_older_epochs(&mut self, cx: &mut LinkContext<'_, T>, member: MemberId, epoch: Epoch) {
         // A dial learns the epoch of its peer from the handshake, so it may have reached the new process. If that has not

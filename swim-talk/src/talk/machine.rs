@@ -129,20 +129,14 @@ impl Talk {
 
     fn on_members_changed(&mut self) {
         for id in self.cx.links.members() {
-            let member = self.cx.node.member_by_id(id).map(|member| (member.state(), member.epoch()));
+            let (is_gone, epoch) = (self.is_gone(id), self.cx.epoch_of(id));
             let (links, mut cx) = self.cx.split_links();
-            match member {
-                // A link may show that the member is back before the node knows it.
-                None | Some((State::Dead, _)) if links.epoch_of(id) <= member.map(|(_, epoch)| epoch) => {
-                    links.remove_member(&mut cx, id);
-                    self.calls.remove_member(id);
-                }
-                // Also a member that has left: it still answers requests, and closes its links itself.
-                Some((_, epoch)) => {
-                    links.break_older_epochs(&mut cx, id, epoch);
-                    links.end_cooldown(&mut cx, id);
-                }
-                None => {}
+            if is_gone {
+                links.remove_member(&mut cx, id);
+                self.calls.remove_member(id);
+            } else if let Some(epoch) = epoch {
+                links.break_older_epochs(&mut cx, id, epoch);
+                links.end_cooldown(&mut cx, id);
             }
         }
         let (links, mut cx) = self.cx.split_links();
@@ -160,6 +154,20 @@ impl Talk {
             locks.on_members_changed(&mut self.cx);
         }
         self.broadcasts.start_sync(&mut self.cx);
+    }
+
+    /// Returns whether the links to a member are to be dropped. One that has left still answers requests, and closes them itself.
+    fn is_gone(&self, id: MemberId) -> bool {
+        let linked = self.cx.links.epoch_of(id);
+        match self.cx.node.member_by_id(id) {
+            None => linked.is_none(),
+            Some(member) if member.state() != State::Dead => false,
+            // A link may show that the member has restarted before the node knows it.
+            Some(member) if linked > Some(member.epoch()) => false,
+            Some(_) if self.cx.node.is_banned(id) => true,
+            // Likewise that it still runs, as after a partition. If it does not refute its death, the link closes as an idle one.
+            Some(member) => !self.cx.links.has_opened_after(id, member.epoch(), member.since()),
+        }
     }
 
     fn on_link_event(&mut self, event: LinkEvent) {

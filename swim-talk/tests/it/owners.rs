@@ -1,6 +1,6 @@
 //! Services, and the owners of keys.
 
-use sim::{Cluster, NodeId, Rng, Seed, Verdict};
+use sim::{Cluster, NodeId, Rng, Seed};
 use swim_core::{Instant, MemberId};
 use swim_talk::{CallError, CallErrorKind, CallEvent, CallId, CallOptions, Dest, SubscribeOptions, TopicId};
 
@@ -208,54 +208,22 @@ fn an_owner_that_does_not_return_from_an_outage_delays_only_its_own_calls_and_on
     }
 }
 
-/// A known issue. Once it is fixed, remove the exemption in the next test, too.
-#[test]
-fn a_callee_that_still_lists_the_caller_as_dead_drops_its_new_connection() {
-    let mut queue = Queue::new(1, 1, 1, 1);
-    let (caller, worker) = (queue.nodes[0], queue.nodes[1]);
-    queue.cluster.pause(caller);
-    queue.run(30_000);
-    // The refutation is late.
-    queue.cluster.network.add_rule(|_, _, _, _: &[u8]| Verdict::Drop);
-    queue.cluster.resume(caller);
-    queue.submit_with(0, Dest::One(id(1)), ms(300), CallOptions::new());
-    queue.run(100);
-    assert!(!queue.runs.borrow().is_empty() && !worker_knows_caller(&queue, worker));
-    // Any change of its table makes the callee review its connections.
-    queue.cluster.with(worker, |app, now| app.talk.set(now, "load", b"1")).unwrap().unwrap();
-    queue.run(1_000);
-    assert!(is_lost(&queue, 0), "this is fixed: remove it from Known issues");
-}
-
-fn worker_knows_caller(queue: &Queue, worker: NodeId) -> bool {
-    queue.cluster.app(worker).talk.node().members().any(|member| member.name().id() == id(0))
-}
-
-fn is_lost(queue: &Queue, call: usize) -> bool {
-    let replies = &queue.cluster.app(queue.nodes[0]).replies[&queue.calls[call].1];
-    matches!(replies.first(), Some((_, CallEvent::Fault(_, error))) if error.kind() == CallErrorKind::Lost)
-}
-
 #[test]
 fn a_new_call_does_not_overtake_one_that_waits_for_the_owner_of_its_key() {
     for seed in seeds() {
         let (mut queue, owners) = wait_through_an_outage(seed);
         return_one_worker(&mut queue);
         let mut rng = Rng::new(Seed::from(seed));
-        let mut was_known = Vec::new();
         for key in 0..owners.len() {
             let options = CallOptions::new().wait_for_handler(ms([0, 1, 1_000, 5_000][rng.index(4)]));
-            was_known.push(worker_knows_caller(&queue, queue.nodes[2]));
             queue.submit_with(0, Dest::owner(&format!("{seed}/{key}")), ms(1), options);
             queue.run(rng.number(0..=15));
         }
         queue.run(1_000);
         let answered = queue.answered();
         let (old, new) = answered.split_at(owners.len());
-        for (key, was_known) in was_known.into_iter().enumerate() {
-            // The known issue of the previous test.
-            let is_dropped = !was_known && is_lost(&queue, owners.len() + key);
-            assert!(old[key].is_some() && (old[key] <= new[key] || is_dropped), "{old:?}, then {new:?}");
+        for key in 0..owners.len() {
+            assert!(old[key].is_some() && old[key] <= new[key], "{old:?}, then {new:?}");
         }
     }
 }
