@@ -19,6 +19,7 @@ use crate::members::departed::LostAddresses;
 use crate::members::registers::{
     CLOCK, Merge, Register, RegisterError, RegisterIndex, Registers, STORE, ZONE, channel_of, read_zone,
 };
+use crate::members::restarts::Restarts;
 use crate::members::row::Precedence;
 use crate::members::zones::Zones;
 use crate::members::{MemberIndex, Table};
@@ -66,6 +67,7 @@ pub(crate) struct Context {
     pub(crate) events: Events,
     /// Number of changes of the registers [`STORE`].
     pub(crate) store_changes: u64,
+    pub(crate) restarts: Restarts,
     pub(crate) stats: Stats,
     pub(crate) switches: Switches,
 }
@@ -122,6 +124,7 @@ impl Context {
             outbox: Outbox::new(),
             events: Events::new(config.max_events),
             store_changes: 0,
+            restarts: Restarts::default(),
             stats: Stats::default(),
             switches: Switches::default(),
             config,

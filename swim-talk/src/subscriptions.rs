@@ -53,8 +53,8 @@ const FORWARDS: u64 = 1 << 63;
 const LEAVES: u64 = 1 << 62;
 /// Flag of a register with 1 to 62 topics; see [`Sign::Registers`].
 const SHARES_WORK: u64 = 1 << 62;
-/// Time after a leave within which a member is expected back.
-const RESTART_TIME: Duration = Duration::from_secs(30);
+/// Time after a leave within which a member is expected back, and after a restart within which it is expected to serve again.
+pub(crate) const RESTART_TIME: Duration = Duration::from_secs(30);
 /// Minimum time between two collections of the receivers of a topic, for each member that they have to look at, and its maximum.
 const COLLECT_INTERVAL_PER_MEMBER: Duration = Duration::from_micros(100);
 const COLLECT_INTERVAL_MAX: Duration = Duration::from_millis(100);

@@ -107,9 +107,11 @@ impl Detector {
             cx.clear_registers(index);
             // No event reports the restart of a member that had departed, and has departed again.
             cx.store_changes += 1;
-            // The member has lost the certificate of this node.
-            let member = cx.table.get(index).map(|row| row.id);
-            member.into_iter().for_each(|member| cx.keyring.set_mutual(member, false));
+            if let Some(member) = cx.table.get(index).map(|row| row.id) {
+                cx.restarts.record(member, cx.now);
+                // The member has lost the certificate of this node.
+                cx.keyring.set_mutual(member, false);
+            }
         }
         self.schedule_member(cx, index);
         cx.announce_change(index, &before);

@@ -26,6 +26,7 @@ pub(crate) mod coordinate;
 pub(crate) mod departed;
 pub(crate) mod missing;
 pub(crate) mod registers;
+pub(crate) mod restarts;
 pub(crate) mod row;
 pub(crate) mod view;
 pub(crate) mod zones;

@@ -373,6 +373,13 @@ impl Node {
         self.version() + self.cx.store_changes
     }
 
+    /// Returns the time at which this node has learned of a member's last restart, if that is among the last 256 of all members.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn restarted_at(&self, member: MemberId) -> Option<Instant> {
+        self.cx.restarts.time_of(member)
+    }
+
     /// Returns counters of what this node has sent, received and dropped.
     #[must_use]
     pub fn stats(&self) -> &Stats {

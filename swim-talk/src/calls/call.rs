@@ -45,7 +45,7 @@ pub(super) struct Call {
 pub(super) enum Callee {
     One {
         member: MemberId,
-        /// The error of the last attempt, if the member was no longer live by then.
+        /// The error of the last attempt, if the member had no handler, or was no longer live by then.
         rejection: Option<CallError>,
     },
     Any(AnyMember),
@@ -67,7 +67,7 @@ pub(super) struct AnyMember {
 #[cfg_attr(test, derive(Clone))]
 pub(super) struct Owner {
     pub(super) key: ShardKey,
-    /// Owners that have no handler, and are skipped.
+    /// Owners that have no handler, and are skipped until no other one is left.
     pub(super) tried: Vec<MemberId>,
     pub(super) rejection: Option<Rejection>,
     /// The receivers at the last attempt, if that has found no owner.

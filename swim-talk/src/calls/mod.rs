@@ -70,6 +70,8 @@ pub(crate) struct Calls {
     is_draining: bool,
     /// Members that have just offered slots, and have not got a request since.
     offers: Vec<(MemberId, TopicKey)>,
+    /// Time at which the calls that wait for a handler are routed again, also without a change of the members.
+    next_review: Option<Instant>,
 }
 
 /// The program's side.
@@ -82,6 +84,7 @@ impl Calls {
             cancellations: Cancellations::default(),
             is_draining: false,
             offers: Vec::new(),
+            next_review: None,
         }
     }
 
@@ -198,6 +201,11 @@ impl Calls {
                 self.retry(cx, waiting);
             }
         }
+        self.route_waiting(cx);
+    }
+
+    /// Routes the calls that wait for a handler again.
+    fn route_waiting(&mut self, cx: &mut Context) {
         // All stop waiting first. Otherwise the release of a hold would let its calls overtake older ones.
         let waiting = self.table.awaiting_handler().clone();
         for &id in &waiting {
@@ -219,7 +227,11 @@ impl Calls {
 
     #[inline]
     pub(crate) fn next_deadline(&self) -> Option<Instant> {
-        self.table.next_deadline()
+        let deadline = self.table.next_deadline();
+        match self.next_review {
+            Some(review) => Some(deadline.map_or(review, |deadline| deadline.min(review))),
+            None => deadline,
+        }
     }
 
     pub(crate) fn handle_timeout(&mut self, cx: &mut Context) {
@@ -232,6 +244,9 @@ impl Calls {
             self.resume(cx, number);
         }
         self.release_due(cx);
+        if self.next_review.take_if(|at| *at <= cx.now).is_some() {
+            self.route_waiting(cx);
+        }
         while let Some((id, kind)) = self.table.next_expired(cx.now) {
             if self.table.get(id).is_some_and(|call| call.forwarded().is_some()) {
                 // The caller has the same deadline, and needs no reply.

@@ -93,10 +93,17 @@ impl Calls {
         let owner = to.key.owner(serving.filter(|member| !to.tried.contains(member)));
         if owner.is_none() {
             to.during_outage = Some(Arc::clone(cx.subscriptions.callees(&cx.node, cx.now, &topic)));
+            // Those without a handler may have one again when the call wakes. It then starts at the first owner, as new calls do.
+            to.tried.clear();
         }
-        // One that could not be reached has rejected nothing, and is asked again when it is back.
-        let is_back = |it: &Rejection| it.error.kind() == CallErrorKind::Unreachable && cx.is_live(it.member);
-        let rejected = to.rejection.as_ref().filter(|it| !is_back(it)).map(|it| (it.member, it.epoch));
+        let is_outdated = |it: &Rejection| match it.error.kind() {
+            // It has rejected nothing, and is asked again when it is back.
+            CallErrorKind::Unreachable => cx.is_live(it.member),
+            // `tried` has it for as long as that counts.
+            CallErrorKind::NoHandler => true,
+            _ => false,
+        };
+        let rejected = to.rejection.as_ref().filter(|it| !is_outdated(it)).map(|it| (it.member, it.epoch));
         match owner {
             Some(owner) if rejected != Some((owner, cx.epoch_of(owner))) => {
                 if !self.hold(cx, id, owner) {

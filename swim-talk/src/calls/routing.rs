@@ -2,6 +2,7 @@
 
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
+use core::time::Duration;
 
 use swim_core::{Member, MemberId};
 
@@ -16,6 +17,9 @@ use crate::topic::TopicId;
 
 /// Maximum number of relays tried for one request.
 const RELAYS_MAX: u8 = 2;
+/// Time after which a waiting call asks a member again that has had no handler, although it announces one. The member may serve
+/// again before any change of its topics is seen here.
+const ASK_AGAIN_AFTER: Duration = Duration::from_secs(1);
 
 impl Filter {
     pub(super) fn new(cx: &mut Context, to: Dest<'_>, topic: &TopicId) -> Self {
@@ -52,8 +56,8 @@ impl Filter {
 impl Calls {
     pub(super) fn route(&mut self, cx: &mut Context, id: u64) {
         match self.table.get(id).map(|call| &call.to) {
-            // It has waited for its member to rejoin.
-            Some(&Callee::One { member, rejection: Some(_) }) if cx.is_live(member) => {
+            // It has waited for its member to rejoin, or to serve the topic.
+            Some(&Callee::One { member, rejection: Some(_) }) if self.is_ready(cx, id, member) => {
                 self.request_now(cx, id, member, Binding::Early);
             }
             Some(Callee::One { rejection: Some(_), .. }) => {
@@ -66,6 +70,17 @@ impl Calls {
             Some(Callee::Owner(_)) => self.route_to_owner(cx, id),
             Some(Callee::Many(_)) => self.route_to_many(cx, id),
             None => violated!("only an open call is routed"),
+        }
+    }
+
+    /// Returns whether the named member of a call may now accept the request that it has rejected.
+    fn is_ready(&self, cx: &mut Context, id: u64, member: MemberId) -> bool {
+        let Some(call) = self.table.get(id) else { return false };
+        match call.to.rejection() {
+            Some((_, error)) if error.kind() == CallErrorKind::NoHandler => {
+                cx.is_served_by(&call.topic, &[member])
+            }
+            _ => cx.is_live(member),
         }
     }
 
@@ -160,8 +175,14 @@ impl Calls {
         let Some(call) = self.table.get(id) else { return violated!("a rejection does not end a call") };
         let topic = call.topic.raw();
         let kind = error.kind();
+        // By default, a wrong topic at a named member fails at once. One that has just restarted may not have opened its inboxes yet.
+        let expects_handler = kind == CallErrorKind::NoHandler
+            && (!call.options.waits_for_restart || cx.has_just_restarted(from));
         if kind == CallErrorKind::NoHandler {
             self.balance.on_no_handler(cx.now, topic, from);
+            if call.handler_deadline > cx.now + ASK_AGAIN_AFTER && cx.is_served_by(&call.topic, &[from]) {
+                self.next_review.get_or_insert(cx.now + ASK_AGAIN_AFTER);
+            }
         }
         // Its caller chooses the relays, and waits.
         if call.forwarded().is_some() {
@@ -188,7 +209,7 @@ impl Calls {
         }
         match self.table.get_mut(id).map(|call| &mut call.to) {
             Some(Callee::Owner(_)) => self.on_rejected_by_owner(cx, id, from, error),
-            Some(Callee::One { rejection, .. }) if is_transient => {
+            Some(Callee::One { rejection, .. }) if is_transient || expects_handler => {
                 *rejection = Some(error.clone());
                 if !self.await_handler(cx, id) {
                     self.fail(cx, id, Some(from), error);

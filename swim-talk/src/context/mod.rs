@@ -18,7 +18,7 @@ use crate::inbox::Inboxes;
 use crate::links::{LinkContext, Links, Tally};
 use crate::owners::ShardKey;
 use crate::stats::TalkStats;
-use crate::subscriptions::{Subscriptions, can_forward, can_talk};
+use crate::subscriptions::{RESTART_TIME, Subscriptions, can_forward, can_talk};
 use crate::topic::TopicId;
 
 mod delivery;
@@ -220,6 +220,10 @@ impl Context {
     /// Returns whether a member is alive or suspected.
     pub(crate) fn is_live(&self, member: MemberId) -> bool {
         self.node.member_by_id(member).is_some_and(|member| member.state() <= State::Suspect)
+    }
+
+    pub(crate) fn has_just_restarted(&self, member: MemberId) -> bool {
+        self.node.restarted_at(member).is_some_and(|at| self.now.since(at) < RESTART_TIME)
     }
 
     /// Returns whether a live member exchanges messages.

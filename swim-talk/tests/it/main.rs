@@ -27,6 +27,7 @@ mod prefixes;
 mod properties;
 mod recorded;
 mod reports;
+mod restarts;
 mod schemas;
 mod series;
 mod stores;
