@@ -518,6 +518,25 @@ impl Payload {
         }
     }
 
+    /// Returns the schema of the value in a message, request or broadcast, also a forwarded one.
+    #[inline]
+    pub(crate) fn schema(&self) -> Option<SchemaHash> {
+        let (header, ids) = match self.header {
+            Header::Forward { .. } => {
+                let (header, rest) = postcard::take_from_bytes::<Header>(&self.body).ok()?;
+                (header, rest.get(..header.ids() * ID_LEN)?)
+            }
+            _ if self.ids.is_empty() => return None,
+            header => (header, &self.ids[..]),
+        };
+        match header {
+            Header::Tell { topic, .. }
+            | Header::Ask { topic, .. }
+            | Header::Broadcast(BroadcastHeader { topic, .. }) => SchemaHash::find(topic, decode_topics(ids)),
+            _ => None,
+        }
+    }
+
     /// Returns `None` unless this belongs to a series of the program's messages, which keep their order across topics.
     pub(crate) fn path(&self) -> Option<Path> {
         Path::of(&self.header, &self.body)

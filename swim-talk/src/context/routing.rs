@@ -70,8 +70,14 @@ impl Context {
             self.links.received.push_back(payload.into_received(to));
             return Ok(());
         }
+        let schema = payload.schema();
         let (links, cx) = self.split_links();
-        links.push(cx, to, lane, payload)
+        links.push(cx, to, lane, payload)?;
+        // Only now, so that the schema takes no room from its message.
+        if let Some(schema) = schema {
+            self.send_schema_ahead(to, lane, schema);
+        }
+        Ok(())
     }
 
     /// Uses the other lane if only that one has a link. Some members cannot be dialled at all, and one that has just
@@ -164,7 +170,8 @@ impl Context {
             } else {
                 self.push_on_any_lane(member, payload.clone())
             };
-            if sent.is_err() {
+            // A schema travels with a message, which is counted itself.
+            if sent.is_err() && !matches!(payload.header, Header::Schema { .. }) {
                 self.give_up(member, payload.cargo);
             }
             return;
@@ -211,12 +218,13 @@ fn is_relayed(payload: &Payload) -> bool {
             | Header::LastSeqNo { .. }
             | Header::LastUnicastSeqNo { .. }
             | Header::Read { .. }
+            | Header::SchemaMismatch { .. }
     )
 }
 
 /// Returns the lane of a message that does not belong to a call.
 fn lane_of(payload: &Payload) -> Lane {
-    if matches!(payload.header, Header::Broadcast(_) | Header::Read { .. }) {
+    if matches!(payload.header, Header::Broadcast(_) | Header::Read { .. } | Header::SchemaMismatch { .. }) {
         Lane::Quick
     } else {
         Lane::Bulk

@@ -2,21 +2,25 @@
 //!
 //! ```text
 //!  sender                                   reader
-//!  │ message, with the hash of its schema ► │  same hash: delivered
-//!  │ ◄──────────────────────── WantSchema ─ │  other hash: held back
-//!  │ Schema ──────────────────────────────► │  both schemas are compared, once
+//!  │ Schema, before its first value ──────► │  kept
+//!  │ message, with the hash of its schema ► │  same hash: delivered. Other hash: both schemas are compared, once
+//!  │ ◄──────────────────────── WantSchema ─ │  only if the schema is missing: the message is held back
+//!  │ Schema ──────────────────────────────► │
 //! ```
+//!
+//! A relay, a forwarder and a member that hands out retained broadcasts send the schema ahead, too. So a reader needs neither a
+//! connection to the author of a message, nor that the author still runs. Releases before 0.10 send a schema only on request.
 //!
 //! If the schemas leave parts out, a message is delivered with both, so that its value is checked when it is decoded.
 
-use alloc::collections::{BTreeMap, VecDeque};
+use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::time::Duration;
 
 use bytes::Bytes;
-use swim_core::{Instant, MemberId};
+use swim_core::{Epoch, Instant, MemberId};
 
 use crate::context::{Context, Ready};
 use crate::header::{Header, Payload};
@@ -29,6 +33,8 @@ use crate::topic::{CodecError, TopicId, TopicKey};
 const KNOWN_MAX: usize = 1_024;
 /// Maximum number of parsed schemas of other members. One can take 30 times the memory of its text.
 const PARSED_MAX: usize = 64;
+/// Maximum number of members for which the schemas that they were sent are remembered.
+const PEERS_MAX: usize = 16_384;
 /// Delay before a schema is requested again, doubled each time.
 const RETRY: Duration = Duration::from_secs(1);
 const REQUESTS_MAX: u32 = 3;
@@ -45,11 +51,20 @@ pub(crate) struct Schemas {
     /// Schemas of other members with which values were checked.
     parsed: BTreeMap<SchemaHash, Arc<Parts>>,
     requested: BTreeMap<SchemaHash, SchemaRequest>,
+    sent: BTreeMap<MemberId, SentSchemas>,
     /// Results of comparisons between a remote and a local schema.
     compared: BTreeMap<(SchemaHash, SchemaHash), Result<(), CodecError>>,
     /// The next message of an inbox, while its schema is requested.
     pub(crate) held: BTreeMap<u64, Message>,
     pub(crate) mismatches: VecDeque<(MemberId, TopicId, CodecError)>,
+}
+
+/// The schemas that one process was sent.
+#[derive(Default)]
+struct SentSchemas {
+    epoch: Option<Epoch>,
+    /// For each lane, because a message on one can overtake a schema on the other.
+    hashes: BTreeSet<(Lane, SchemaHash)>,
 }
 
 struct SchemaRequest {
@@ -78,6 +93,11 @@ impl Schemas {
         self.own.get(&hash).map(|schema| schema.text()).or_else(|| self.remote.get(&hash).map(|text| &**text))
     }
 
+    fn payload(&self, schema: SchemaHash) -> Option<Payload> {
+        let text = Bytes::copy_from_slice(self.text(schema)?.as_bytes());
+        Some(Payload::new(Header::Schema { schema }, text))
+    }
+
     fn parts(&mut self, hash: SchemaHash) -> Option<Arc<Parts>> {
         if let Some(parts) = self.parsed.get(&hash) {
             return Some(Arc::clone(parts));
@@ -88,6 +108,11 @@ impl Schemas {
         }
         self.parsed.insert(hash, Arc::clone(&parts));
         Some(parts)
+    }
+
+    /// Sends the schemas again with the next messages to a member, after a connection has failed.
+    pub(crate) fn on_maybe_lost(&mut self, member: MemberId) {
+        self.sent.remove(&member);
     }
 
     pub(crate) fn take_held(&mut self, inbox: u64) -> Option<Message> {
@@ -106,6 +131,31 @@ impl Schemas {
 }
 
 impl Context {
+    /// Queues a schema before the message that was just queued for a member, unless that process has it.
+    #[inline]
+    pub(super) fn send_schema_ahead(&mut self, to: MemberId, lane: Lane, schema: SchemaHash) {
+        let epoch = self.epoch_of(to);
+        let sent = self.schemas.sent.get(&to);
+        if !sent.is_some_and(|sent| sent.epoch == epoch && sent.hashes.contains(&(lane, schema))) {
+            self.queue_schema(to, epoch, lane, schema);
+        }
+    }
+
+    #[cold]
+    fn queue_schema(&mut self, to: MemberId, epoch: Option<Epoch>, lane: Lane, schema: SchemaHash) {
+        // A forwarder lacks it if the author is of an earlier release.
+        let Some(payload) = self.schemas.payload(schema) else { return };
+        self.links.lanes.push_ahead((to, lane), payload);
+        if self.schemas.sent.len() >= PEERS_MAX {
+            self.schemas.sent.clear();
+        }
+        let sent = self.schemas.sent.entry(to).or_default();
+        if sent.epoch != epoch || sent.hashes.len() >= KNOWN_MAX {
+            *sent = SentSchemas { epoch, hashes: BTreeSet::new() };
+        }
+        sent.hashes.insert((lane, schema));
+    }
+
     /// Requests the schema of a received message from its sender, unless it is known or another live member was asked.
     pub(crate) fn request_schema(&mut self, from: MemberId, schema: Option<&SenderSchema>) {
         let Some(&SenderSchema { hash, .. }) = schema else { return };
@@ -128,18 +178,22 @@ impl Context {
     }
 
     pub(crate) fn on_want_schema(&mut self, from: MemberId, schema: SchemaHash) {
-        if let Some(text) = self.schemas.text(schema).map(|text| Bytes::copy_from_slice(text.as_bytes())) {
-            let _sent = self.send(from, Lane::Quick, Payload::new(Header::Schema { schema }, text));
+        if let Some(payload) = self.schemas.payload(schema) {
+            let _sent = self.send(from, Lane::Quick, payload);
         }
     }
 
     pub(crate) fn on_schema(&mut self, schema: SchemaHash, text: &[u8]) {
-        if self.schemas.requested.remove(&schema).is_none() {
+        let was_requested = self.schemas.requested.remove(&schema).is_some();
+        if !was_requested && self.schemas.text(schema).is_some() {
             return;
         }
         let text = core::str::from_utf8(text)
             .ok()
             .filter(|text| text.len() <= SCHEMA_MAX && SchemaHash::of(text) == schema);
+        if !was_requested && text.is_none() {
+            return;
+        }
         if self.schemas.remote.len() >= KNOWN_MAX {
             self.schemas.remote.clear();
             self.schemas.compared.clear();

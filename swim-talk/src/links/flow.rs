@@ -262,6 +262,12 @@ impl Flow {
         self.messages.push_front(queued);
     }
 
+    /// Queues a message before all of which nothing was sent yet.
+    pub(super) fn push_ahead(&mut self, queued: Queued) {
+        self.add(&queued);
+        self.messages.insert(usize::from(self.partial.is_some()), queued);
+    }
+
     fn pop(&mut self) -> Option<Queued> {
         self.partial = None;
         let queued = self.messages.pop_front()?;

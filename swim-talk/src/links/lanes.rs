@@ -179,6 +179,11 @@ impl Lanes {
         }
     }
 
+    /// Queues a short message that those in a lane depend on, before them and whether or not it has room.
+    pub(crate) fn push_ahead(&mut self, key: LaneKey, payload: Payload) {
+        self.update(key, |queue| queue.push_ahead(payload));
+    }
+
     /// Moves as many messages into a frame as fit, and passes those that are complete to `written`.
     pub(super) fn fill(
         &mut self,

@@ -327,6 +327,10 @@ impl Queue {
         }
     }
 
+    pub(super) fn push_ahead(&mut self, payload: Payload) {
+        self.shared.push_ahead(Queued { content: Content::One(payload), ticket: Ticket::default() });
+    }
+
     /// Queues messages again that were written. No message may be partly sent.
     pub(super) fn requeue(&mut self, messages: VecDeque<Queued>) {
         for queued in messages.into_iter().rev() {

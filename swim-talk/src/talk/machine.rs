@@ -187,10 +187,12 @@ impl Talk {
                 }
             },
             LinkEvent::MaybeLost(member) => {
+                cx.schemas.on_maybe_lost(member);
                 publisher.on_maybe_lost(cx, member);
                 broadcasts.start_sync(cx);
             }
             LinkEvent::Broken { member, epoch, carried_parts } => {
+                cx.schemas.on_maybe_lost(member);
                 publisher.on_maybe_lost(cx, member);
                 broadcasts.start_sync(cx);
                 let survivors = cx.links.survivors(member, carried_parts);
@@ -306,6 +308,7 @@ impl Talk {
             | Header::LastSeqNo { .. }
             | Header::LastUnicastSeqNo { .. }
             | Header::Read { .. }
+            | Header::SchemaMismatch { .. }
             | Header::Broadcast(_) => {
                 let local = self.cx.id;
                 let is_receiver = receivers.contains(&local);

@@ -7,12 +7,13 @@ use std::time::Duration;
 use serde::de::{DeserializeOwned, MapAccess, SeqAccess, Visitor};
 use serde::{Deserialize, Serialize};
 use sim::Cluster;
+use sim::fault::{Firewall, Paths};
 use swim_talk::{
     Bytes, CallErrorKind, CallEvent, CallOptions, Delivery, Dest, Format, Postcard, Schema, SubscribeOptions,
     Topic, TopicId,
 };
 
-use crate::app::{App, Apps as _, cluster, forwarding, id, ms, run};
+use crate::app::{App, Apps as _, Members, addr, cluster, forwarding, id, member, ms, run};
 
 mod old {
     use super::{Deserialize, Serialize};
@@ -174,19 +175,176 @@ fn forwarded_messages_and_broadcasts_are_compared_too() {
     }
 }
 
+/// Starts members of which all but the first read the old type. Messages to over four of them are forwarded.
+fn readers(seed: u64, size: usize) -> Members {
+    let (mut cluster, nodes, runs) = forwarding(seed, size, 4);
+    cluster.network.set_links(sim::Link { latency: ms(30)..=ms(30), loss: 0.0 });
+    for &node in &nodes[1..] {
+        cluster.open(node, &[topic::<old::Order>()], SubscribeOptions::new());
+    }
+    run(&mut cluster, ms(5_000));
+    (cluster, nodes, runs)
+}
+
+/// Flushes, and kills the process in the moment of its success.
+fn flush_and_exit(cluster: &mut Cluster<App>, node: sim::NodeId) {
+    let flush = cluster.with(node, |app, now| app.talk.flush(now, ms(30_000))).unwrap();
+    for _ in 0..30_000 {
+        if let Some(result) = cluster.with(node, |app, _| app.talk.poll_flush(flush)).unwrap() {
+            result.unwrap();
+            cluster.vanish(node);
+            return run(cluster, ms(10_000));
+        }
+        run(cluster, ms(1));
+    }
+    panic!("the flush has no result");
+}
+
+fn block_streams(cluster: &mut Cluster<App>, a: sim::NodeId, b: sim::NodeId) {
+    cluster.network.add_rule(Firewall::datagrams_only(Paths::between(&[vec![a], vec![b]])));
+}
+
+#[test]
+fn after_a_flush_a_reader_of_a_compatible_type_needs_nothing_from_the_sender() {
+    let stop = || body(&next::Order::Stop);
+    for (size, is_relayed) in [(2, false), (3, true), (12, false)] {
+        for to in [Some(Dest::All), Some(Dest::One(id(1))), None] {
+            // Missing broadcasts are fetched, and not relayed.
+            if is_relayed && to.is_none() {
+                continue;
+            }
+            println!("{size} members, relayed: {is_relayed}, to {to:?}");
+            let (mut cluster, nodes, _) = readers(204, size);
+            if is_relayed {
+                block_streams(&mut cluster, nodes[0], nodes[1]);
+            }
+            cluster.with(nodes[0], |app, now| match to {
+                Some(to) => drop(app.talk.tell(now, to, topic::<next::Order>(), stop()).unwrap()),
+                None => drop(app.talk.broadcast(now, topic::<next::Order>(), stop()).unwrap()),
+            });
+            flush_and_exit(&mut cluster, nodes[0]);
+            let readers = if matches!(to, Some(Dest::One(_))) { 1..2 } else { 1..size };
+            for &node in &nodes[readers] {
+                assert_eq!(delivered(&cluster, node), [Ok(stop())]);
+            }
+        }
+    }
+}
+
+#[test]
+fn a_first_message_that_is_longer_than_the_send_queue_is_accepted_with_its_schema() {
+    let (mut cluster, nodes, _) = readers(205, 2);
+    let long = Bytes::from(vec![1; 5 << 20]);
+    assert_eq!(cluster.tell(nodes[0], Dest::One(id(1)), topic::<next::Order>(), long), Ok(1));
+    flush_and_exit(&mut cluster, nodes[0]);
+    assert!(matches!(&delivered(&cluster, nodes[1])[..], [Ok(_)]));
+}
+
+#[test]
+fn a_call_of_a_compatible_type_crosses_a_relay() {
+    let (mut cluster, nodes, _) = readers(206, 3);
+    block_streams(&mut cluster, nodes[0], nodes[1]);
+    let call = cluster.ask(nodes[0], Dest::One(id(1)), topic::<next::Order>(), vec![1], CallOptions::new());
+    run(&mut cluster, ms(5_000));
+    let reply = cluster.app(nodes[0]).reply(call);
+    assert!(matches!(reply, Some(CallEvent::Answer { .. })), "{reply:?}");
+}
+
+#[test]
+fn a_sender_behind_a_relay_learns_that_its_type_does_not_fit() {
+    let (mut cluster, nodes, _) = readers(207, 3);
+    block_streams(&mut cluster, nodes[0], nodes[1]);
+    cluster.tell(nodes[0], Dest::One(id(1)), topic::<new::Order>(), vec![1].into()).unwrap();
+    run(&mut cluster, ms(10_000));
+    let mismatch = cluster.with(nodes[0], |app, _| app.talk.next_schema_mismatch()).flatten();
+    assert_eq!(mismatch.map(|(from, ..)| from), Some(id(1)));
+}
+
+#[test]
+fn a_new_member_replays_a_broadcast_of_a_compatible_type_after_its_sender_has_gone() {
+    let (mut cluster, nodes, runs) = cluster(208, 3);
+    let stop = body(&next::Order::Stop);
+    cluster.with(nodes[2], |app, now| app.talk.broadcast(now, topic::<next::Order>(), stop.clone()).unwrap());
+    flush_and_exit(&mut cluster, nodes[2]);
+    let late = cluster.add(addr(3), |seed, now| member(3, 1, false, &runs, seed, now));
+    cluster.open(late, &[topic::<old::Order>()], SubscribeOptions::new().replay());
+    run(&mut cluster, ms(20_000));
+    assert_eq!(delivered(&cluster, late), [Ok(stop)]);
+}
+
+#[test]
+fn a_restarted_reader_gets_the_schema_again() {
+    // With and without a connection that breaks at the restart.
+    for idle in [1_000, 100_000] {
+        let (mut cluster, nodes, runs) = readers(209, 3);
+        let stop = body(&next::Order::Stop);
+        cluster.tell(nodes[0], Dest::One(id(2)), topic::<next::Order>(), stop.clone()).unwrap();
+        run(&mut cluster, ms(idle));
+        cluster.crash(nodes[2]);
+        cluster.restart(nodes[2], |seed, now| member(2, 2, false, &runs, seed, now));
+        cluster.open(nodes[2], &[topic::<old::Order>()], SubscribeOptions::new());
+        run(&mut cluster, ms(5_000));
+        cluster.tell(nodes[0], Dest::One(id(2)), topic::<next::Order>(), stop.clone()).unwrap();
+        flush_and_exit(&mut cluster, nodes[0]);
+        assert_eq!(delivered(&cluster, nodes[2]), [Ok(stop)], "after {idle} ms");
+    }
+}
+
+#[test]
+fn a_schema_is_sent_once_to_each_process() {
+    let bytes_for = |topic: TopicId| {
+        let (mut cluster, nodes, _) = readers(210, 2);
+        let before = cluster.app(nodes[0]).bytes_sent;
+        for _ in 0..100 {
+            cluster.tell(nodes[0], Dest::One(id(1)), topic, vec![1].into()).unwrap();
+            run(&mut cluster, ms(10));
+        }
+        cluster.app(nodes[0]).bytes_sent - before
+    };
+    // Each message has the hash in an id of 8 bytes, and the schema has 20.
+    let extra = bytes_for(topic::<next::Order>()) - bytes_for(TOPIC);
+    assert!(extra < 100 * 16, "{extra} bytes");
+}
+
+/// Sends a value whose schema its reader has evicted. The reader then requests it, as from a sender of an earlier release.
+fn send_without_schema(seed: u64) -> (Cluster<App>, Vec<sim::NodeId>) {
+    macro_rules! arrays {
+        ($($len:literal)*) => { [$(Schema::of::<[u8; $len]>().unwrap(), Schema::of::<[i8; $len]>().unwrap()),*] };
+    }
+    let (mut cluster, nodes, _) = readers(seed, 3);
+    let send = |cluster: &mut Cluster<App>| {
+        cluster.tell(nodes[0], Dest::One(id(1)), topic::<next::Order>(), vec![1].into()).unwrap()
+    };
+    send(&mut cluster);
+    run(&mut cluster, ms(1_000));
+    let arrays = arrays!(1 2 3 4 5 6 7 8 9 10 11 12 13 14 15 16 17);
+    for (request, response) in arrays.iter().flat_map(|it| arrays.iter().map(move |other| (it, other))) {
+        let schema = Box::leak(Box::new(request.with_answer(response).unwrap()));
+        let other = TopicId::new("other", "raw").with_schema(schema);
+        cluster.tell(nodes[2], Dest::One(id(1)), other, Bytes::new()).unwrap();
+    }
+    run(&mut cluster, ms(2_000));
+    send(&mut cluster);
+    // The message has arrived, and the request for the schema is on its way.
+    run(&mut cluster, ms(45));
+    assert_eq!(delivered(&cluster, nodes[1]).len(), 1);
+    (cluster, nodes)
+}
+
+#[test]
+fn a_reader_requests_a_schema_that_it_lacks() {
+    let (mut cluster, nodes) = send_without_schema(211);
+    run(&mut cluster, ms(1_000));
+    assert!(matches!(&delivered(&cluster, nodes[1])[..], [Ok(_), Ok(_)]));
+}
+
 #[test]
 fn a_value_is_rejected_if_its_sender_fails_before_it_has_sent_the_schema() {
-    let (mut cluster, nodes) = reading(204, &[topic::<new::Order>()]);
-    cluster.network.set_links(sim::Link { latency: ms(10)..=ms(10), loss: 0.0 });
-    cluster.tell(nodes[0], Dest::All, topic::<old::Order>(), vec![1].into()).unwrap();
-    // The message has arrived, and the request for the schema is in flight.
-    run(&mut cluster, ms(75));
+    let (mut cluster, nodes) = send_without_schema(212);
     cluster.crash(nodes[0]);
-    run(&mut cluster, ms(2_000));
-    assert_eq!(delivered(&cluster, nodes[1]), []);
-    run(&mut cluster, ms(8_000));
+    run(&mut cluster, ms(10_000));
     let delivered = delivered(&cluster, nodes[1]);
-    assert!(matches!(&delivered[..], [Err(why)] if why.contains("its sender left")), "{delivered:?}");
+    assert!(matches!(&delivered[..], [Ok(_), Err(why)] if why.contains("its sender left")), "{delivered:?}");
 }
 
 fn schema<T: DeserializeOwned>() -> String {
