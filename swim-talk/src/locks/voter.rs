@@ -18,6 +18,9 @@
 //!    in any run. Two majorities have a voter in common, so tokens rise.
 //! 4. **The ceiling comes first.** With a file, no ticket above the saved ceiling is granted.
 //! 5. **The holder is first**, then the smallest ticket. So a holder gets the grant of each voter that it reaches.
+//! 6. **A claim is overtaken once.** A ticket takes a round trip to come back, in which nearer members can use larger ones. So
+//!    a claim whose ticket has become too small gets a [`Reservation`] with the next one. That only delays grants, so rules 1 to
+//!    4 do not depend on it.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
@@ -36,6 +39,8 @@ use crate::locks::wire::{Claim, Claims, Counter, QUEUED_MAX, RequestTag, Row, Ve
 const RESERVE: u64 = 1_000_000;
 /// Interval of requests for the counters of the other voters.
 const ASK_INTERVAL: Duration = Duration::from_millis(200);
+/// Maximum time for which a crashed member's reservation delays others. It exceeds the round trip over a satellite.
+const RESERVATION_MAX: Duration = Duration::from_secs(1);
 /// Maximum number of runs of members that a voter keeps.
 const CLAIMANTS_MAX: usize = 16_384;
 
@@ -66,7 +71,7 @@ pub(super) struct Voter {
     /// At least each ticket that was granted for a lock which is not in `locks`.
     floor: u64,
     claimants: BTreeMap<Run, Claimant>,
-    /// No claimant expires earlier.
+    /// No claimant or reservation expires earlier.
     next_expiry: Option<Instant>,
     /// The locks with a claim.
     locks: BTreeMap<String, Lock>,
@@ -103,12 +108,29 @@ struct Lock {
     queue: BTreeMap<ClaimKey, Entry>,
 }
 
+impl Lock {
+    /// Rule 6: returns whether a claim with a place before this ticket has yet to come back with a valid one.
+    fn is_reserved_before(&self, ticket: u64) -> bool {
+        let overtaken = self.queue.values().filter(|entry| entry.ticket <= self.last_ticket);
+        overtaken.filter_map(|entry| entry.reservation).any(|reservation| reservation.ticket < ticket)
+    }
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 struct Entry {
     ticket: u64,
     is_held: bool,
     /// The ticket that the claim was told to take instead.
     next_ticket: Option<u64>,
+    reservation: Option<Reservation>,
+}
+
+/// The place of a claim that was overtaken. While its ticket is too small, no waiter behind that place gets the grant.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+struct Reservation {
+    /// The first ticket that this voter has given it since.
+    ticket: u64,
+    until: Instant,
 }
 
 #[derive(Clone, Debug)]
@@ -182,7 +204,7 @@ impl Voter {
             changed.runs.extend(self.claimants.keys());
         }
         for name in mem::take(&mut changed.locks) {
-            self.decide(&name, &mut changed.runs);
+            self.decide(now, &name, &mut changed.runs);
         }
         debug_assert!(self.floor <= self.counter, "the counter covers the locks that are not in the table");
         debug_assert_eq!(self.locks.is_empty(), self.queued == 0, "each lock in the table has a claim");
@@ -211,6 +233,20 @@ impl Voter {
             }
         }
         self.next_expiry = self.claimants.values().map(|claimant| claimant.expires).min();
+        for (name, lock) in &mut self.locks {
+            for entry in lock.queue.values_mut() {
+                match entry.reservation {
+                    Some(Reservation { until, .. }) if now < until => {
+                        self.next_expiry = self.next_expiry.map(|at| at.min(until));
+                    }
+                    Some(_) => {
+                        entry.reservation = None;
+                        changed.locks.insert(name.clone());
+                    }
+                    None => {}
+                }
+            }
+        }
     }
 
     fn on_claims(
@@ -230,17 +266,19 @@ impl Voter {
             }
             Some(_) | None => {}
         }
+        let mut reservations = BTreeMap::new();
         for before in self.claimants.remove(&run).map(|known| known.latest.claims).unwrap_or_default() {
             let same_id = claims.claims.binary_search_by_key(&before.id, |claim| claim.id);
             let stays = same_id.is_ok_and(|at| {
                 claims.claims[at].ticket == before.ticket && claims.claims[at].name == before.name
             });
-            if !stays {
-                self.dequeue(run, &before, changed);
+            // Rule 6: the new ticket may be that of another voter, and too small again.
+            if !stays && let Some(reservation) = self.dequeue(run, &before, changed) {
+                reservations.insert(before.id, reservation);
             }
         }
         for claim in &claims.claims {
-            self.enqueue(run, claim, changed);
+            self.enqueue(run, claim, reservations.remove(&claim.id), changed);
         }
         let expires = now + self.setup.lease;
         self.claimants.insert(run, Claimant { latest: claims, expires });
@@ -248,9 +286,9 @@ impl Voter {
         changed.runs.insert(run);
     }
 
-    fn enqueue(&mut self, run: Run, claim: &Claim, changed: &mut Changed) {
+    fn enqueue(&mut self, run: Run, claim: &Claim, reservation: Option<Reservation>, changed: &mut Changed) {
         let key = (run, claim.id);
-        let entry = Entry { ticket: claim.ticket, is_held: claim.is_held, next_ticket: None };
+        let entry = Entry { ticket: claim.ticket, is_held: claim.is_held, next_ticket: None, reservation };
         match self.locks.get_mut(&claim.name).and_then(|lock| lock.queue.get_mut(&key)) {
             Some(known) if known.is_held == claim.is_held => return,
             Some(known) => *known = entry,
@@ -266,19 +304,19 @@ impl Voter {
         changed.locks.insert(claim.name.clone());
     }
 
-    fn dequeue(&mut self, run: Run, claim: &Claim, changed: &mut Changed) {
+    /// Removes a claim from its queue, and returns its reservation.
+    fn dequeue(&mut self, run: Run, claim: &Claim, changed: &mut Changed) -> Option<Reservation> {
         let key = (run, claim.id);
-        if let Some(lock) = self.locks.get_mut(&claim.name)
-            && lock.queue.remove(&key).is_some()
-        {
-            lock.grant.take_if(|granted| *granted == key);
-            self.queued -= 1;
-            changed.locks.insert(claim.name.clone());
-        }
+        let lock = self.locks.get_mut(&claim.name)?;
+        let entry = lock.queue.remove(&key)?;
+        lock.grant.take_if(|granted| *granted == key);
+        self.queued -= 1;
+        changed.locks.insert(claim.name.clone());
+        entry.reservation
     }
 
     /// Grants a lock if it is free, and gives new tickets to the claims that need one. Adds their runs to `notified`.
-    fn decide(&mut self, name: &str, notified: &mut BTreeSet<Run>) {
+    fn decide(&mut self, now: Instant, name: &str, notified: &mut BTreeSet<Run>) {
         let is_ready = self.state() == VoterState::Ready;
         let ceiling = self.saved.map_or(TICKET_MAX, |saved| saved.ceiling);
         let Some(lock) = self.locks.get_mut(name) else { return violated!("a changed lock is in the table") };
@@ -297,11 +335,12 @@ impl Voter {
         let first = holder.or_else(|| eligible.min_by_key(|(_, entry)| entry.ticket));
         lock.holder = holder.map(|(&((member, _), _), _)| member);
         // Rule 1: no second grant. Rule 2: none while one of an earlier run may last. Rule 4: none with a ticket that
-        // the next run could grant again.
+        // the next run could grant again. Rule 6: none ahead of a claim that was overtaken.
         if let Some((&key, entry)) = first
             && lock.grant.is_none()
             && is_ready
             && entry.ticket <= ceiling
+            && (entry.is_held || !lock.is_reserved_before(entry.ticket))
         {
             debug_assert!(entry.is_held || entry.ticket > lock.last_ticket, "tickets rise");
             lock.grant = Some(key);
@@ -315,6 +354,7 @@ impl Voter {
         if self.recovery.is_some() {
             return;
         }
+        let token = lock.queue.values().filter(|entry| entry.is_held).map(|entry| entry.ticket).max();
         debug_assert!(lock.last_ticket <= self.counter, "a new ticket is above all that were granted");
         for (&key, entry) in &mut lock.queue {
             let needs_ticket = if entry.is_held || entry.next_ticket.is_some() {
@@ -326,12 +366,25 @@ impl Voter {
                 // This also ends a split vote: the smaller ticket meets the grant to the larger one.
                 entry.ticket <= lock.last_ticket
             };
-            // No two voters give the same ticket, so no member loses its place in a tie.
             let (voters, index) = (self.setup.voters as u64, self.setup.index as u64);
-            let ticket = self.counter + 1 + (index + voters - (self.counter + 1) % voters) % voters;
+            let ticket = match token {
+                // Rule 6: the claim keeps its place. A distant voter sees each holder late, and would otherwise send the
+                // members near it to the end of the queue each time.
+                Some(token) if lock.grant == Some(key) => token.max(lock.last_ticket) + 1,
+                // No two voters give the same one of these, so no member keeps losing its place in a tie.
+                Some(_) | None => self.counter + 1 + (index + voters - (self.counter + 1) % voters) % voters,
+            };
             if needs_ticket && ticket <= TICKET_MAX {
-                self.counter = ticket;
+                self.counter = self.counter.max(ticket);
                 entry.next_ticket = Some(ticket);
+                // Rule 6. Not for the first ticket, or each try of a distant member would stop the lock for a round trip.
+                if entry.ticket > 0 {
+                    // A member with a longer round trip than this part of a lease cannot hold a lock.
+                    let until = now + RESERVATION_MAX.min(self.setup.lease * 2 / 5);
+                    let ticket = entry.reservation.map_or(ticket, |earlier| earlier.ticket);
+                    entry.reservation = Some(Reservation { ticket, until });
+                    self.next_expiry = self.next_expiry.map(|at| at.min(until));
+                }
                 notified.insert(key.0);
             }
         }

@@ -1,6 +1,7 @@
 //! Locks: their laws in a seeded search, and their errors.
 
 mod errors;
+mod fairness;
 mod program;
 mod search;
 

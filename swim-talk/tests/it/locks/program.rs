@@ -12,7 +12,7 @@ use swim_talk::{ClaimId, ClaimState, LockError, LockSettings, Talk, TalkConfig, 
 
 use crate::app::{DATE, id, impl_machine, ms, node, sealed};
 
-/// The longest one on the network of these tests.
+/// The longest one on the usual link.
 const ROUND_TRIP: Duration = Duration::from_millis(4);
 
 /// The parts of a host that outlast its programs.
@@ -37,6 +37,12 @@ pub(super) struct Host {
 /// What the workers of all hosts do and see, in true time.
 pub(super) struct Journal {
     pub(super) work: RangeInclusive<Duration>,
+    /// Time between a release and the next claim.
+    pub(super) pause: Duration,
+    /// The longest one on the network.
+    pub(super) round_trip: Duration,
+    /// No voter can order a claim before it has arrived with its ticket, which takes this time.
+    pub(super) ticket_time: Duration,
     /// Whether workers also use timeouts, and abandon their leases.
     pub(super) is_erratic: bool,
     pub(super) has_wrong_clocks: bool,
@@ -68,6 +74,9 @@ impl Journal {
         let locks = BTreeMap::new();
         Self {
             work,
+            pause: Duration::ZERO,
+            round_trip: ROUND_TRIP,
+            ticket_time: 2 * ROUND_TRIP,
             is_erratic: false,
             has_wrong_clocks: false,
             forbids_losses: false,
@@ -92,25 +101,29 @@ impl Journal {
             );
         }
         if self.calm_since.is_some_and(|since| since <= claimed_at) {
-            // No voter can order a claim before it has arrived with its ticket.
-            let passed = lock.granted_at[tokens_before..]
-                .iter()
-                .filter(|&&at| claimed_at + 2 * ROUND_TRIP < at)
-                .count();
-            assert!(
-                passed < 2 * lock.workers,
-                "broken law: fairness: {key:?} has waited for {passed} grants"
-            );
+            lock.check_fairness(key, self.ticket_time);
             // A claim waits once it has its ticket.
-            let first_waiter = lock.waiters.values().map(|&(at, _)| at + ROUND_TRIP).min();
+            let first_waiter = lock.waiters.values().map(|&(at, _)| at + self.round_trip).min();
             let wait = now.since(lock.released_at.max(first_waiter).unwrap_or(now));
-            assert!(wait <= 3 * ROUND_TRIP, "broken law: progress: {name} was free for {wait:?} at {now}");
+            assert!(
+                wait <= 3 * self.round_trip,
+                "broken law: progress: {name} was free for {wait:?} at {now}"
+            );
         }
         lock.waiters.remove(&key);
         lock.tokens.push(token);
         lock.granted_at.push(now);
         lock.holder = Some((key, until));
         lock.held_until.insert(key.0, until);
+    }
+
+    /// Checks the claims that still wait. One that starves never gets to the check at its grant.
+    pub(super) fn check_waiters(&self) {
+        for lock in self.locks.values() {
+            for &key in lock.waiters.keys() {
+                lock.check_fairness(key, self.ticket_time);
+            }
+        }
     }
 
     fn on_refusal(&self, name: &'static str, key: Key, by: &str) {
@@ -125,7 +138,7 @@ impl Journal {
         let claimed_at = lock.waiters[&key].0;
         let is_calm = self.calm_since.is_some_and(|since| since <= claimed_at);
         assert!(
-            held_until.is_some_and(|&until| !is_calm || claimed_at <= until + ROUND_TRIP),
+            held_until.is_some_and(|&until| !is_calm || claimed_at <= until + self.round_trip),
             "broken law: a named holder is true: {key:?} names {by}, which held {name} until {held_until:?}"
         );
     }
@@ -258,7 +271,7 @@ impl Program {
         let (name, worker) = &self.workers[index];
         let key = |claim| (host.number, self.start, claim);
         let true_now = host.true_time(now);
-        let rest = Worker::Resting { until: now };
+        let rest = Worker::Resting { until: now + journal.pause };
         let (Worker::Waiting(claim) | Worker::Working { claim, .. } | Worker::Stopping { claim, .. }) =
             *worker
         else {
@@ -362,6 +375,13 @@ impl Program {
 }
 
 impl History {
+    fn check_fairness(&self, key: Key, ticket_time: Duration) {
+        let (claimed_at, tokens_before) = self.waiters[&key];
+        let passed =
+            self.granted_at[tokens_before..].iter().filter(|&&at| claimed_at + ticket_time < at).count();
+        assert!(passed < 2 * self.workers, "broken law: fairness: {key:?} has waited for {passed} grants");
+    }
+
     fn on_release(&mut self, now: Instant, key: Key) {
         if self.holder.take_if(|(holder, _)| *holder == key).is_some() {
             self.released_at = Some(now);
