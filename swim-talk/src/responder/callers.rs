@@ -5,7 +5,7 @@
 //! * Each slot that becomes free is offered to the first caller in the line. After a slow handler it is kept for that caller
 //!   until it responds, so that a nearer one cannot take all slots.
 //! * While others wait, a caller gives up the slot of a slow request, and goes to the end of the line.
-//! * The line and the requests that cannot be returned take turns, so that neither starves the other.
+//! * The line takes turns with told jobs and the requests that cannot be returned, so that neither side starves the other.
 //! * Under [overload](crate::overload), a request with too little time is returned if another caller may have a better one. Its
 //!   caller is passed over until that request has expired, unless all are like that.
 
@@ -267,7 +267,9 @@ impl Responder {
             Some(_) => next.peer == first.caller.0,
             None => id < first.since && ended.late.is_some(),
         });
-        if is_behind {
+        // An offered request goes to the front of the queue, so a told job would never start while callers wait.
+        let is_turn_of_job = ended.late.is_some() && queue.count_jobs() > 0;
+        if is_behind || is_turn_of_job {
             return;
         }
         let keeps_slot = cx.now.since(queue.last_start()) > first.patience;

@@ -199,6 +199,40 @@ fn calls_to_one_worker_and_those_to_any_take_turns() {
 }
 
 #[test]
+fn told_jobs_and_callers_take_turns_at_any_distance() {
+    // One-way latencies of two callers, and of the member that tells the jobs.
+    let cases = [([1, 1, 1], 1, 1), ([1, 1, 1], 1, 60), ([1, 40, 10], 1, 60), ([40, 5, 1], 2, 60)];
+    for (seed, (latencies, slots, told)) in (0..).zip(cases) {
+        println!("seed {seed}");
+        let mut queue = Queue::new(seed, 4, 0, 0);
+        queue.cluster.network.set_kernel(Kernel::Linux);
+        for (member, latency) in latencies.into_iter().enumerate() {
+            let link = Link { latency: ms(latency)..=ms(latency), loss: 0.0 };
+            queue.cluster.network.set_link(queue.nodes[member], queue.nodes[3], link.clone());
+            queue.cluster.network.set_link(queue.nodes[3], queue.nodes[member], link);
+        }
+        queue.serve(3, SubscribeOptions::new().max_active(slots).tells_as_requests());
+        queue.run(5_000);
+        queue.submit(0, 60, ms(200));
+        queue.submit(1, 60, ms(200));
+        queue.run(1_000);
+        let answered = |queue: &Queue| -> Vec<usize> {
+            queue.answered().chunks(60).map(|calls| calls.iter().flatten().count()).collect()
+        };
+        let before = answered(&queue);
+        let job = Bytes::copy_from_slice(&200_000_u64.to_be_bytes());
+        for _ in 0..told {
+            assert_eq!(queue.cluster.tell(queue.nodes[2], Dest::One(id(3)), JOBS, job.clone()), Ok(1));
+        }
+        queue.run(4_000);
+        let begun = queue.runs.borrow().get(&(job, id(3))).copied().unwrap_or(0);
+        let after = answered(&queue);
+        assert!(begun >= told.min(5), "{begun} told jobs have begun");
+        assert!(after[0] >= before[0] + 3 && after[1] >= before[1] + 3, "{before:?}, then {after:?}");
+    }
+}
+
+#[test]
 fn messages_to_any_member_are_spread_evenly() {
     for_each_seed(6, |seed, rng| {
         let workers = 2 + rng.index(6);
