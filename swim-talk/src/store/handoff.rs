@@ -1,11 +1,13 @@
 //! Finds out, for a member that flushes or leaves, which other members have its last change.
 //!
 //! It requests that change from each of them, as if it were missing. Only a member that has it responds with a part.
+//!
+//! Copies are in memory only, so a confirmation ends with the process that gave it.
 
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 use core::time::Duration;
 
-use swim_core::{Instant, Member, MemberId};
+use swim_core::{Epoch, Instant, Member, MemberId};
 
 use crate::calls::CallEvent;
 use crate::context::Context;
@@ -13,7 +15,7 @@ use crate::message::CallId;
 use crate::store::fetch::send;
 use crate::store::replica::Version;
 use crate::store::wire::{Part, Request};
-use crate::store::{Services, StoreView};
+use crate::store::{Services, StoreView, has_restarted};
 use crate::subscriptions::is_leaving;
 
 /// Pause after the first request to a member, doubled after each further one. Requests share a slow link with the values.
@@ -32,25 +34,26 @@ pub(super) struct Wanted {
 
 #[derive(Default)]
 pub(super) struct Handoff {
-    /// Number of the last change that any other member is known to have.
-    pub(super) confirmed: u64,
+    /// Number of the last change that any other member has confirmed.
+    confirmed: u64,
+    /// The processes that have confirmed it. Those that have failed since may be running behind a partition.
+    confirmed_by: BTreeSet<(MemberId, Epoch)>,
     /// The members that are asked.
     holders: BTreeMap<MemberId, Holder>,
     /// [`Node::internal_version`](swim_core::Node::internal_version) and the limit with which they were chosen.
     chosen: Option<(u64, usize)>,
 }
 
-#[derive(Default)]
 struct Holder {
+    epoch: Epoch,
     /// Number of the last change that it is known to have.
     confirmed: u64,
     state: State,
     pause: Duration,
 }
 
-#[derive(Clone, Copy, Default)]
+#[derive(Clone, Copy)]
 enum State {
-    #[default]
     Idle,
     Asking(CallId),
     PausedUntil(Instant),
@@ -60,6 +63,17 @@ impl Handoff {
     /// Returns the members that were asked for a change, and have not confirmed it.
     pub(super) fn lacking(&self, number: u64) -> impl Iterator<Item = MemberId> {
         self.holders.iter().filter(move |(_, holder)| holder.confirmed < number).map(|(&member, _)| member)
+    }
+
+    /// Returns whether one of the members that are asked has a change.
+    pub(super) fn has_holder(&self, number: u64) -> bool {
+        self.holders.values().any(|holder| holder.confirmed >= number)
+    }
+
+    /// Returns whether a member has confirmed a change, and is not known to have restarted since.
+    pub(super) fn was_confirmed(&self, cx: &Context, number: u64) -> bool {
+        number <= self.confirmed
+            && self.confirmed_by.iter().any(|&(member, epoch)| !has_restarted(cx, member, epoch))
     }
 
     pub(super) fn next_deadline(&self) -> Option<Instant> {
@@ -83,11 +97,17 @@ impl Handoff {
         self.choose_holders(services, holders);
         for (&member, holder) in &mut self.holders {
             holder.poll(services, member, Version { run, number });
-            self.confirmed = self.confirmed.max(holder.confirmed);
+            if holder.confirmed > self.confirmed {
+                self.confirmed = holder.confirmed;
+                self.confirmed_by.clear();
+            }
+            if holder.confirmed == self.confirmed && holder.confirmed > 0 {
+                self.confirmed_by.insert((member, holder.epoch));
+            }
         }
     }
 
-    /// Drops the members that have departed, and adds others up to the limit.
+    /// Drops the members that have departed or restarted, and adds others up to the limit.
     fn choose_holders(&mut self, services: &mut Services<'_>, limit: usize) {
         let chosen = Some((services.cx.node.internal_version(), limit));
         if self.chosen == chosen {
@@ -95,7 +115,7 @@ impl Handoff {
         }
         self.chosen = chosen;
         self.holders.retain(|&member, holder| {
-            let is_kept = is_holder(services.cx, member);
+            let is_kept = is_holder(services.cx, member) && !has_restarted(services.cx, member, holder.epoch);
             if !is_kept {
                 holder.stop(services);
             }
@@ -107,7 +127,7 @@ impl Handoff {
                 break;
             }
             if member.name().id() != local {
-                self.holders.entry(member.name().id()).or_default();
+                self.holders.entry(member.name().id()).or_insert_with(|| Holder::new(member.epoch()));
             }
         }
     }
@@ -123,6 +143,10 @@ fn is_holder(cx: &Context, member: MemberId) -> bool {
 }
 
 impl Holder {
+    fn new(epoch: Epoch) -> Self {
+        Self { epoch, confirmed: 0, state: State::Idle, pause: Duration::ZERO }
+    }
+
     fn poll(&mut self, services: &mut Services<'_>, member: MemberId, wanted: Version) {
         let Services { cx, calls, .. } = services;
         match self.state {

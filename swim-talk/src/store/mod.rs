@@ -21,7 +21,7 @@ use core::mem;
 use core::time::Duration;
 
 use bytes::Bytes;
-use swim_core::{Instant, MemberId, Name, RegisterError, State};
+use swim_core::{Epoch, Instant, MemberId, Name, RegisterError, State};
 
 use crate::calls::Calls;
 use crate::context::{Context, Moment};
@@ -295,7 +295,7 @@ impl Store {
 
     /// Returns whether no member is known to have a change, and all that could have it have failed.
     pub(crate) fn is_stranded(&self, cx: &Context, number: u64) -> bool {
-        if number <= self.handoff.confirmed || !cx.node.has_lost_peers() {
+        if self.handoff.was_confirmed(cx, number) || !cx.node.has_lost_peers() {
             return false;
         }
         // Members that are forgotten may have had a store.
@@ -307,10 +307,10 @@ impl Store {
         self.unpublished.written.at
     }
 
-    /// Returns whether another member has the last change, or none could.
+    /// Returns whether a member that stays has the last change, or none could.
     pub(crate) fn is_handed_off(&self, cx: &Context) -> bool {
         let last = self.own_version(cx).number;
-        self.handoff.confirmed == last || self.lacking(last).next().is_none()
+        self.handoff.has_holder(last) || self.lacking(last).next().is_none()
     }
 
     /// Warns if this member leaves now, and its last change may be lost.
@@ -549,6 +549,11 @@ impl Store {
             self.offers.start(cx);
         }
     }
+}
+
+/// Returns whether a member is known with another epoch than this one.
+fn has_restarted(cx: &Context, member: MemberId, epoch: Epoch) -> bool {
+    cx.node.member_by_id(member).is_some_and(|known| known.epoch() != epoch)
 }
 
 fn is_due(deadline: Option<Instant>, now: Instant) -> bool {
