@@ -2,7 +2,8 @@
 //!
 //! It requests that change from each of them, as if it were missing. Only a member that has it responds with a part.
 //!
-//! Copies are in memory only, so a confirmation ends with the process that gave it.
+//! Copies are in memory only, so a confirmation ends with the process that gave it. A member that is leaving says so in
+//! its response, and another one is asked in its place.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use core::time::Duration;
@@ -40,6 +41,8 @@ pub(super) struct Handoff {
     confirmed_by: BTreeSet<(MemberId, Epoch)>,
     /// The members that are asked.
     holders: BTreeMap<MemberId, Holder>,
+    /// Processes that have responded as leaving, until their records show that, too.
+    leaving: BTreeMap<MemberId, Epoch>,
     /// [`Node::internal_version`](swim_core::Node::internal_version) and the limit with which they were chosen.
     chosen: Option<(u64, usize)>,
 }
@@ -57,6 +60,8 @@ enum State {
     Idle,
     Asking(CallId),
     PausedUntil(Instant),
+    /// It has responded that it is leaving.
+    Leaving,
 }
 
 impl Handoff {
@@ -79,7 +84,7 @@ impl Handoff {
     pub(super) fn next_deadline(&self) -> Option<Instant> {
         let paused = self.holders.values().filter_map(|holder| match holder.state {
             State::PausedUntil(until) => Some(until),
-            State::Idle | State::Asking(_) => None,
+            State::Idle | State::Asking(_) | State::Leaving => None,
         });
         paused.min()
     }
@@ -104,6 +109,15 @@ impl Handoff {
             if holder.confirmed == self.confirmed && holder.confirmed > 0 {
                 self.confirmed_by.insert((member, holder.epoch));
             }
+            if matches!(holder.state, State::Leaving) {
+                self.leaving.insert(member, holder.epoch);
+                self.chosen = None;
+            }
+        }
+        if self.chosen.is_none() {
+            // At once, or a flush would find no member that lacks the change. The new ones cannot have responded yet.
+            self.holders.retain(|_, holder| !matches!(holder.state, State::Leaving));
+            self.poll(services, run, wanted);
         }
     }
 
@@ -115,18 +129,19 @@ impl Handoff {
         }
         self.chosen = chosen;
         self.holders.retain(|&member, holder| {
-            let is_kept = is_holder(services.cx, member) && !has_restarted(services.cx, member, holder.epoch);
+            let is_kept = is_holder(services.cx, member, holder.epoch);
             if !is_kept {
                 holder.stop(services);
             }
             is_kept
         });
+        self.leaving.retain(|&member, &mut epoch| is_holder(services.cx, member, epoch));
         let local = services.cx.id;
         for member in services.cx.node.members().filter(keeps_copies) {
             if self.holders.len() >= limit {
                 break;
             }
-            if member.name().id() != local {
+            if member.name().id() != local && !self.leaving.contains_key(&member.name().id()) {
                 self.holders.entry(member.name().id()).or_insert_with(|| Holder::new(member.epoch()));
             }
         }
@@ -138,8 +153,9 @@ fn keeps_copies(member: &Member<'_>) -> bool {
     StoreView::is_published_by(member) && !is_leaving(member)
 }
 
-fn is_holder(cx: &Context, member: MemberId) -> bool {
-    cx.is_live(member) && cx.node.member_by_id(member).is_some_and(|member| keeps_copies(&member))
+fn is_holder(cx: &Context, member: MemberId, epoch: Epoch) -> bool {
+    cx.is_live(member)
+        && cx.node.member_by_id(member).is_some_and(|known| known.epoch() == epoch && keeps_copies(&known))
 }
 
 impl Holder {
@@ -152,16 +168,22 @@ impl Holder {
         match self.state {
             State::Asking(call) => {
                 let Some(reply) = calls.next_reply(cx, call) else { return };
-                if let CallEvent::Answer { body, .. } = reply
-                    && let Some(part) = Part::decode(cx.now, &body)
-                    && part.update.to.run == wanted.run
-                {
-                    self.confirmed = part.update.to.number;
-                    self.pause = Duration::ZERO;
-                }
                 calls.cancel(cx, call.0);
+                if let CallEvent::Answer { body, .. } = reply {
+                    if Part::is_marked_as_leaving(&body) {
+                        self.state = State::Leaving;
+                        return;
+                    }
+                    if let Some(part) = Part::decode(cx.now, &body)
+                        && part.update.to.run == wanted.run
+                    {
+                        self.confirmed = part.update.to.number;
+                        self.pause = Duration::ZERO;
+                    }
+                }
                 self.pause(cx.now);
             }
+            State::Leaving => {}
             State::PausedUntil(until) if cx.now < until => {}
             State::Idle | State::PausedUntil(_) if self.confirmed >= wanted.number => {
                 self.state = State::Idle;

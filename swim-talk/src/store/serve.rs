@@ -30,6 +30,8 @@ struct Response {
     request: RequestId,
     /// The state at the time of the request, so that all parts belong together. The values are shared, not copied.
     updates: VecDeque<(MemberId, Update)>,
+    /// Whether the caller is an owner that asks for a confirmation.
+    wants_versions: bool,
     /// Number of changes of the first update that were sent.
     sent: usize,
     /// A part that did not fit the queue.
@@ -62,7 +64,13 @@ impl Server {
         }
         // Live members first.
         updates.sort_by_key(|(owner, _)| !cx.is_live(*owner));
-        self.open.push(Response { request: id, updates: updates.into(), sent: 0, unsent: None });
+        self.open.push(Response {
+            request: id,
+            updates: updates.into(),
+            wants_versions,
+            sent: 0,
+            unsent: None,
+        });
     }
 
     /// Sends as much as the callers accept.
@@ -137,6 +145,7 @@ impl Response {
             self.updates.pop_front();
             self.sent = 0;
         }
-        Some(part)
+        // This copy is about to end, and gossip may tell the owner too late.
+        if self.wants_versions && !cx.is_running() { Some(Part::mark_as_leaving(&part)) } else { Some(part) }
     }
 }

@@ -22,6 +22,8 @@ pub(super) struct Request {
 
 /// Follows a request whose caller needs no values. Releases before 0.6 ignore it.
 const VERSIONS_ONLY: u8 = 1;
+/// Follows a part in response to such a request, if its sender is leaving. Releases before 0.10 ignore it.
+const LEAVING: u8 = 1;
 
 impl Request {
     pub(super) fn encode(&self) -> Bytes {
@@ -182,6 +184,16 @@ impl Part {
         let owner = MemberId::from_bytes(owner);
         let name = Name::new(trailer.name).ok().filter(|name| name.id() == owner);
         Some(Self { owner, name, provenance, update, is_last })
+    }
+
+    /// Adds to an encoded part that its sender is leaving.
+    pub(super) fn mark_as_leaving(body: &[u8]) -> Bytes {
+        [body, &[LEAVING]].concat().into()
+    }
+
+    pub(super) fn is_marked_as_leaving(body: &[u8]) -> bool {
+        let decoded = postcard::take_from_bytes::<(EncodedPart<'_>, Trailer<'_>)>(body);
+        decoded.is_ok_and(|(_, rest)| rest.first() == Some(&LEAVING))
     }
 
     /// Appends this part to the earlier ones of its update. Returns `None` if they do not belong together.
