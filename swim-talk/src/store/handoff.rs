@@ -36,7 +36,7 @@ pub(super) struct Wanted {
 #[derive(Default)]
 pub(super) struct Handoff {
     /// Number of the last change that any other member has confirmed.
-    confirmed: u64,
+    confirmed: Option<u64>,
     /// The processes that have confirmed it. Those that have failed since may be running behind a partition.
     confirmed_by: BTreeSet<(MemberId, Epoch)>,
     /// The members that are asked.
@@ -49,8 +49,8 @@ pub(super) struct Handoff {
 
 struct Holder {
     epoch: Epoch,
-    /// Number of the last change that it is known to have.
-    confirmed: u64,
+    /// Number of the last change that it is known to have; 0 for the empty store of this run.
+    confirmed: Option<u64>,
     state: State,
     pause: Duration,
 }
@@ -67,17 +67,20 @@ enum State {
 impl Handoff {
     /// Returns the members that were asked for a change, and have not confirmed it.
     pub(super) fn lacking(&self, number: u64) -> impl Iterator<Item = MemberId> {
-        self.holders.iter().filter(move |(_, holder)| holder.confirmed < number).map(|(&member, _)| member)
+        self.holders
+            .iter()
+            .filter(move |(_, holder)| holder.confirmed < Some(number))
+            .map(|(&member, _)| member)
     }
 
     /// Returns whether one of the members that are asked has a change.
     pub(super) fn has_holder(&self, number: u64) -> bool {
-        self.holders.values().any(|holder| holder.confirmed >= number)
+        self.holders.values().any(|holder| holder.confirmed >= Some(number))
     }
 
     /// Returns whether a member has confirmed a change, and is not known to have restarted since.
     pub(super) fn was_confirmed(&self, cx: &Context, number: u64) -> bool {
-        number <= self.confirmed
+        Some(number) <= self.confirmed
             && self.confirmed_by.iter().any(|&(member, epoch)| !has_restarted(cx, member, epoch))
     }
 
@@ -106,7 +109,7 @@ impl Handoff {
                 self.confirmed = holder.confirmed;
                 self.confirmed_by.clear();
             }
-            if holder.confirmed == self.confirmed && holder.confirmed > 0 {
+            if holder.confirmed == self.confirmed && holder.confirmed.is_some() {
                 self.confirmed_by.insert((member, holder.epoch));
             }
             if matches!(holder.state, State::Leaving) {
@@ -160,7 +163,7 @@ fn is_holder(cx: &Context, member: MemberId, epoch: Epoch) -> bool {
 
 impl Holder {
     fn new(epoch: Epoch) -> Self {
-        Self { epoch, confirmed: 0, state: State::Idle, pause: Duration::ZERO }
+        Self { epoch, confirmed: None, state: State::Idle, pause: Duration::ZERO }
     }
 
     fn poll(&mut self, services: &mut Services<'_>, member: MemberId, wanted: Version) {
@@ -177,7 +180,7 @@ impl Holder {
                     if let Some(part) = Part::decode(cx.now, &body)
                         && part.update.to.run == wanted.run
                     {
-                        self.confirmed = part.update.to.number;
+                        self.confirmed = Some(part.update.to.number);
                         self.pause = Duration::ZERO;
                     }
                 }
@@ -185,13 +188,13 @@ impl Holder {
             }
             State::Leaving => {}
             State::PausedUntil(until) if cx.now < until => {}
-            State::Idle | State::PausedUntil(_) if self.confirmed >= wanted.number => {
+            State::Idle | State::PausedUntil(_) if self.confirmed >= Some(wanted.number) => {
                 self.state = State::Idle;
             }
             State::Idle | State::PausedUntil(_) => {
-                let before = Version { number: wanted.number - 1, ..wanted };
+                let before = wanted.number.checked_sub(1).map(|number| Version { number, ..wanted });
                 let request =
-                    Request { known: alloc::vec![(*cx.id.as_bytes(), Some(before))], wants_others: false };
+                    Request { known: alloc::vec![(*cx.id.as_bytes(), before)], wants_others: false };
                 match send(services, member, request.encode_for_versions(), TIMEOUT) {
                     Some(call) => {
                         self.state = State::Asking(call);

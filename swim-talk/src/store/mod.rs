@@ -94,6 +94,7 @@ pub(crate) struct Store {
     inbox: InboxId,
     copies: Copies,
     unpublished: Unpublished,
+    opened: Moment,
     fetcher: Fetcher,
     server: Server,
     offers: Offers,
@@ -113,7 +114,7 @@ struct Unpublished {
     /// Number of the last change that was sent.
     sent: u64,
     /// Time of the last write.
-    written: Moment,
+    written: Option<Moment>,
     /// Earliest time of the next message.
     next: Instant,
     /// Number in the register, and earliest time to change it.
@@ -146,6 +147,7 @@ impl Store {
             inbox: InboxId(inbox),
             copies: Copies::new(config, cx.node.local().name().clone(), own),
             unpublished: Unpublished::default(),
+            opened: cx.moment(),
             fetcher: Fetcher::default(),
             server: Server::default(),
             offers: Offers::default(),
@@ -175,8 +177,18 @@ impl Store {
             violated!("an open store has the values of this member");
             return Err(StoreError::NotOpen);
         };
+        if write.changes.is_empty() {
+            return Ok(());
+        }
         write.changes.retain(|key, value| value.is_some() || own.get(key).is_some());
         if write.changes.is_empty() {
+            // Others may still have these keys from an earlier run. So a flush waits until the empty store has replaced that one.
+            if self.unpublished.written.is_none()
+                && cx.accepts_messages()
+                && cx.is_within(RECENT_WRITE, self.opened)
+            {
+                self.unpublished.written = Some(cx.moment());
+            }
             return Ok(());
         }
         if !cx.accepts_messages() {
@@ -205,7 +217,7 @@ impl Store {
             return Err(StoreError::Full { max });
         }
         self.unpublished.keys.extend(update.changes.iter().map(|change| Key::clone(&change.key)));
-        self.unpublished.written = cx.moment();
+        self.unpublished.written = Some(cx.moment());
         self.copies.apply_own(update);
         Ok(())
     }
@@ -271,8 +283,8 @@ impl Store {
 
     /// Returns the number of the last change, if it is so recent that other members may still lack it.
     pub(crate) fn recent_write(&self, cx: &Context) -> Option<u64> {
-        let number = self.own_version(cx).number;
-        if number > 0 && cx.is_within(RECENT_WRITE, self.unpublished.written) { Some(number) } else { None }
+        let written = self.unpublished.written?;
+        if cx.is_within(RECENT_WRITE, written) { Some(self.own_version(cx).number) } else { None }
     }
 
     /// Sets the change that the other members are asked for, until they have confirmed it. Returns whether it is another.
@@ -282,7 +294,9 @@ impl Store {
             // As many as get a message directly.
             Some(number) => Some(Wanted { number, holders: cx.config.max_direct }),
             // The others fetch an old change from one that has it. The second member stands in for a slow one.
-            None if !cx.is_running() && last > 0 => Some(Wanted { number: last, holders: 2 }),
+            None if !cx.is_running() && self.unpublished.written.is_some() => {
+                Some(Wanted { number: last, holders: 2 })
+            }
             None => None,
         };
         mem::replace(&mut self.wanted, wanted) != wanted
@@ -304,7 +318,7 @@ impl Store {
     }
 
     pub(crate) fn written_at(&self) -> Instant {
-        self.unpublished.written.at
+        self.unpublished.written.unwrap_or_default().at
     }
 
     /// Returns whether a member that stays has the last change, or none could.

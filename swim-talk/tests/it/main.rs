@@ -9,6 +9,7 @@ mod cancellations;
 mod cut_off;
 mod departed;
 mod flow;
+mod handoffs;
 mod idle;
 mod job_laws;
 mod jobs;

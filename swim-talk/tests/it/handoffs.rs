@@ -1,0 +1,149 @@
+//! Flushes and leaves that wait for key-values, while their owner or their holders restart or leave.
+
+use std::time::Duration;
+
+use sim::{Cluster, Kernel};
+use swim_core::Machine as _;
+use swim_talk::{CallOptions, Dest, StoreConfig, StoreWrite};
+
+use crate::app::{App, Apps as _, ECHO, Members, id, member, ms, run};
+use crate::lifetime::{flush, leave};
+use crate::stores::{open, values, with_stores, write};
+
+const TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Restarts a member, which opens its store at once.
+pub(crate) fn restart(members: &mut Members, number: usize, initial: StoreWrite) {
+    let (cluster, nodes, runs) = members;
+    cluster.restart(nodes[number], |seed, now| {
+        let mut app = member(number, 2, false, runs, seed, now);
+        app.talk.open_store(now, StoreConfig::new(), initial).unwrap();
+        app
+    });
+}
+
+/// Returns an owner and its only holder, which has confirmed the values, has restarted, and needs 2 s more to fetch them.
+fn with_restarted_holder(seed: u64) -> Members {
+    let mut members = with_stores(seed, 2);
+    let owner = members.1[0];
+    members.0.network.set_kernel(Kernel::Linux);
+    write(&mut members.0, owner, StoreWrite::new().set("model", vec![7; 150_000]));
+    assert_eq!(flush(&mut members.0, owner, TIMEOUT).1, Ok(()));
+    assert_eq!(flush(&mut members.0, owner, TIMEOUT), (Duration::ZERO, Ok(())), "it is not asked again");
+    members.0.network.set_stream_bandwidth(Some(50_000));
+    restart(&mut members, 1, StoreWrite::new());
+    run(&mut members.0, ms(1_000));
+    assert!(values(&members.0, members.1[1], id(0)).is_empty());
+    members
+}
+
+#[test]
+fn a_flush_waits_for_a_holder_that_has_restarted_since_it_confirmed() {
+    let (mut cluster, nodes, _) = with_restarted_holder(1);
+    assert_eq!(flush(&mut cluster, nodes[0], TIMEOUT).1, Ok(()));
+    assert_eq!(values(&cluster, nodes[1], id(0)).len(), 1);
+}
+
+#[test]
+fn a_leave_waits_for_a_holder_that_has_restarted_since_it_confirmed() {
+    let (mut cluster, nodes, _) = with_restarted_holder(2);
+    assert_eq!(leave(&mut cluster, nodes[0], None).1, None);
+    assert_eq!(values(&cluster, nodes[1], id(0)).len(), 1);
+}
+
+#[test]
+fn a_leave_waits_for_a_restarted_holder_no_longer_than_its_time() {
+    let (mut cluster, nodes, _) = with_restarted_holder(3);
+    let (time, missing) = leave(&mut cluster, nodes[0], Some(ms(500)));
+    assert!(time < ms(1_000), "{time:?}");
+    assert!(missing.is_some_and(|missing| missing.members[0].lacks_store));
+}
+
+#[test]
+fn a_flush_fails_if_the_restarted_holder_fails_before_it_has_the_values_again() {
+    let (mut cluster, nodes, _) = with_restarted_holder(4);
+    cluster.network.isolate(nodes[1]);
+    run(&mut cluster, ms(20_000));
+    assert!(flush(&mut cluster, nodes[0], TIMEOUT).1.is_err());
+}
+
+#[test]
+fn a_holder_that_leaves_confirms_nothing_and_is_not_waited_for() {
+    let (mut cluster, nodes, _) = with_stores(5, 3);
+    cluster.network.isolate(nodes[2]);
+    run(&mut cluster, ms(20_000));
+    // The leave lasts as long as this request, and the owner's gossip does not show it.
+    cluster.with(nodes[1], |app, _| app.handling = ms(500));
+    cluster.ask(nodes[0], Dest::One(id(1)), ECHO, "slow", CallOptions::new());
+    run(&mut cluster, ms(50));
+    cluster.network.hold(&nodes[1..2], &nodes[..1]);
+    cluster.with(nodes[1], |app, now| app.talk.leave(now));
+    write(&mut cluster, nodes[0], StoreWrite::new().set("key", "value"));
+    let (time, result) = flush(&mut cluster, nodes[0], TIMEOUT);
+    assert!(time < ms(50) && result.is_ok(), "{result:?} after {time:?}");
+    cluster.release();
+    run(&mut cluster, ms(3_000));
+    // The third member may be running behind the partition, and lacks the value.
+    assert!(leave(&mut cluster, nodes[0], None).1.is_some());
+}
+
+#[test]
+fn members_that_all_leave_together_do_not_wait_for_each_other() {
+    // A leave treats changes of the last minute differently.
+    for age in [0, 61_000] {
+        let (mut cluster, nodes, _) = with_stores(6, 4);
+        for &node in &nodes {
+            write(&mut cluster, node, StoreWrite::new().set("key", "value"));
+        }
+        run(&mut cluster, ms(age));
+        let start = cluster.now();
+        for &node in &nodes {
+            cluster.with(node, |app, now| app.talk.leave(now));
+        }
+        let have_ended = |cluster: &Cluster<App>| {
+            nodes.iter().all(|&node| cluster.app(node).talk.poll_timeout().is_none())
+        };
+        let time = cluster.run_until(start + TIMEOUT, have_ended).expect("they end").since(start);
+        println!("{time:?} with changes that are {age} ms old");
+        assert!(time < ms(900), "{time:?}");
+        assert!(nodes.iter().all(|&node| cluster.app(node).talk.undelivered().is_none()));
+    }
+}
+
+#[test]
+fn a_key_of_an_earlier_run_is_gone_after_its_removal_and_a_flush() {
+    let mut members = with_stores(7, 3);
+    let job = members.1[2];
+    write(&mut members.0, job, StoreWrite::new().set("state", "running"));
+    assert_eq!(leave(&mut members.0, job, None).1, None);
+    run(&mut members.0, ms(5_000));
+    restart(&mut members, 2, StoreWrite::new());
+    let (mut cluster, nodes, _) = members;
+    write(&mut cluster, job, StoreWrite::new().remove("state"));
+    assert_eq!(flush(&mut cluster, job, TIMEOUT).1, Ok(()));
+    for &reader in &nodes[..2] {
+        assert!(values(&cluster, reader, id(2)).is_empty());
+    }
+    assert_eq!(cluster.app(job).talk.store_of(id(2)).unwrap().version(), 0);
+}
+
+#[test]
+fn the_removal_of_a_missing_key_delays_no_flush_once_the_store_has_been_open_for_a_minute() {
+    let (mut cluster, nodes, _) = with_stores(8, 2);
+    run(&mut cluster, ms(61_000));
+    write(&mut cluster, nodes[0], StoreWrite::new().remove("missing"));
+    assert_eq!(flush(&mut cluster, nodes[0], TIMEOUT), (Duration::ZERO, Ok(())));
+}
+
+#[test]
+fn the_values_of_an_earlier_run_stay_until_a_process_that_opens_its_store_late_replaces_them() {
+    let (mut cluster, nodes, runs) = with_stores(9, 2);
+    write(&mut cluster, nodes[1], StoreWrite::new().set("state", "old"));
+    run(&mut cluster, ms(1_000));
+    cluster.restart(nodes[1], |seed, now| member(1, 2, false, &runs, seed, now));
+    run(&mut cluster, ms(8_000));
+    assert_eq!(values(&cluster, nodes[0], id(1))["state"], "old");
+    open(&mut cluster, &nodes[1..], &StoreWrite::new().set("state", "new"));
+    run(&mut cluster, ms(1_000));
+    assert_eq!(values(&cluster, nodes[0], id(1))["state"], "new");
+}
