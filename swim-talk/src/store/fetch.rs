@@ -194,10 +194,12 @@ impl Fetcher {
 
     /// Ends the backoff for an owner whose copy has reached this version.
     pub(super) fn on_progress(&mut self, owner: MemberId, reached: Version) {
-        let Some(retry) = self.behind.get(&owner) else { return };
+        let Some(retry) = self.behind.get_mut(&owner) else { return };
         match retry.reason {
-            // A later version is still missing.
-            Reason::Wanted(wanted) if wanted.run == reached.run && wanted.number > reached.number => {}
+            // A later version is still missing, as after each request while the owner keeps writing. The callees still alternate.
+            Reason::Wanted(wanted) if wanted.run == reached.run && wanted.number > reached.number => {
+                retry.attempts %= 2;
+            }
             _ => self.forget(owner),
         }
     }

@@ -349,19 +349,20 @@ impl Store {
 impl Store {
     /// Does everything that is due.
     pub(crate) fn process(&mut self, services: &mut Services<'_>) {
-        while let Some(delivery) = services.responder.next_delivery(services.cx, self.inbox) {
-            // After missed messages, the register or an offer shows what to fetch.
-            if let Delivery::Message(message) = delivery {
-                let received = Received::from_message(services.cx, &message);
-                self.handle(services.cx, received);
-            }
-        }
+        // Responses first: a publication that has arrived together with one continues it, and would be dropped as a gap.
         while let Some(fetched) = self.fetcher.next(services, self.copies.config.max_bytes) {
             match fetched {
                 Fetched::Received(received) => self.handle(services.cx, received),
                 Fetched::TooLarge(owner, run) => {
                     self.refuse(services.cx, owner, run, None);
                 }
+            }
+        }
+        while let Some(delivery) = services.responder.next_delivery(services.cx, self.inbox) {
+            // After missed messages, the register or an offer shows what to fetch.
+            if let Delivery::Message(message) = delivery {
+                let received = Received::from_message(services.cx, &message);
+                self.handle(services.cx, received);
             }
         }
         let cx = &mut *services.cx;
