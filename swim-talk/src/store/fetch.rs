@@ -11,7 +11,7 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use bytes::Bytes;
-use swim_core::{Instant, MemberId};
+use swim_core::{Epoch, Instant, MemberId};
 
 use crate::calls::{CallEvent, CallOptions};
 use crate::context::Context;
@@ -21,7 +21,7 @@ use crate::store::carriers::Received;
 use crate::store::copies::Copies;
 use crate::store::replica::{Change, Version, keys_max};
 use crate::store::wire::{Part, Request};
-use crate::store::{Services, StoreView, TOPIC, is_due};
+use crate::store::{Services, StoreView, TOPIC, has_restarted, is_due};
 
 /// Time in which a change that was announced usually arrives without a request.
 const USUAL_DELAY: Duration = Duration::from_millis(100);
@@ -71,6 +71,8 @@ pub(super) struct Fetcher {
 
 #[derive(Clone, Copy)]
 struct Retry {
+    /// Epoch of the owner when its changes were found missing; `None` if it was not known.
+    epoch: Option<Epoch>,
     due: Instant,
     /// Number of requests without progress. Even ones go to any member, odd ones to `source` or the owner.
     attempts: u32,
@@ -115,8 +117,9 @@ pub(super) enum Fetched {
 }
 
 impl Retry {
-    fn new(due: Instant, reason: Reason) -> Self {
-        Self { due, attempts: 0, reason, source: None, needs: None }
+    fn new(cx: &Context, owner: MemberId, due: Instant, reason: Reason) -> Self {
+        let epoch = cx.node.member_by_id(owner).map(|member| member.epoch());
+        Self { epoch, due, attempts: 0, reason, source: None, needs: None }
     }
 
     fn is_needed(&self, cx: &Context, copies: &Copies, owner: MemberId) -> bool {
@@ -140,7 +143,7 @@ impl Fetcher {
     /// Requests a version now, from the member that has offered it, or else from any.
     pub(super) fn request(
         &mut self,
-        now: Instant,
+        cx: &Context,
         owner: MemberId,
         version: Version,
         source: Option<MemberId>,
@@ -148,7 +151,7 @@ impl Fetcher {
         if self.behind.len() >= WANTED_MAX && !self.behind.contains_key(&owner) {
             return;
         }
-        let retry = self.behind.entry(owner).or_insert(Retry::new(now, Reason::Announced));
+        let retry = self.behind.entry(owner).or_insert(Retry::new(cx, owner, cx.now, Reason::Announced));
         if matches!(retry.reason, Reason::Refused(_)) {
             return;
         }
@@ -158,28 +161,27 @@ impl Fetcher {
             retry.attempts = 1;
         }
         if retry.attempts <= 1 {
-            retry.due = retry.due.min(now);
+            retry.due = retry.due.min(cx.now);
         }
     }
 
     /// Requests changes that a member has announced, unless they arrive soon.
-    pub(super) fn expect(&mut self, now: Instant, owner: MemberId) {
-        let due = if self.has_joined { now + USUAL_DELAY } else { now };
-        self.behind.entry(owner).or_insert(Retry::new(due, Reason::Announced));
+    pub(super) fn expect(&mut self, cx: &Context, owner: MemberId) {
+        let due = if self.has_joined { cx.now + USUAL_DELAY } else { cx.now };
+        self.behind.entry(owner).or_insert(Retry::new(cx, owner, due, Reason::Announced));
     }
 
     /// Asks an owner whether it has made the version of its copy.
-    pub(super) fn confirm(&mut self, now: Instant, owner: MemberId) {
-        self.behind.entry(owner).or_insert(Retry { attempts: 1, ..Retry::new(now, Reason::Unconfirmed) });
+    pub(super) fn confirm(&mut self, cx: &Context, owner: MemberId) {
+        let retry = Retry::new(cx, owner, cx.now, Reason::Unconfirmed);
+        self.behind.entry(owner).or_insert(Retry { attempts: 1, ..retry });
     }
 
     /// Requests the changes of a member much later, because its store was too large.
-    pub(super) fn refuse(&mut self, now: Instant, owner: MemberId, run: u64, needs: Option<usize>) {
+    pub(super) fn refuse(&mut self, cx: &Context, owner: MemberId, run: u64, needs: Option<usize>) {
         self.forget(owner);
-        self.behind.insert(
-            owner,
-            Retry { attempts: 1, needs, ..Retry::new(now + LONG_PAUSE, Reason::Refused(run)) },
-        );
+        let retry = Retry::new(cx, owner, cx.now + LONG_PAUSE, Reason::Refused(run));
+        self.behind.insert(owner, Retry { attempts: 1, needs, ..retry });
     }
 
     /// Requests refused stores now, if they fit. `fits` gets their size if it is known.
@@ -201,6 +203,19 @@ impl Fetcher {
                 retry.attempts %= 2;
             }
             _ => self.forget(owner),
+        }
+    }
+
+    /// Ends the refusal and the backoff of each live owner that has restarted. Its register shows what to fetch now.
+    pub(super) fn forget_restarted(&mut self, cx: &Context) {
+        let mut restarted = Vec::new();
+        for (&owner, retry) in &self.behind {
+            if cx.is_live(owner) && retry.epoch.is_some_and(|epoch| has_restarted(cx, owner, epoch)) {
+                restarted.push(owner);
+            }
+        }
+        for owner in restarted {
+            self.forget(owner);
         }
     }
 

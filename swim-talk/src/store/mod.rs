@@ -465,7 +465,7 @@ impl Store {
                 self.offers.record_ignored(cx, &offers);
                 let Comparison { wanted, ahead, restarts } = self.copies.compare(cx, &offers);
                 for (owner, version) in wanted {
-                    self.fetcher.request(cx.now, owner, version, Some(from));
+                    self.fetcher.request(cx, owner, version, Some(from));
                 }
                 if !cx.is_live(from) || cx.node.has_left() {
                     return;
@@ -503,7 +503,7 @@ impl Store {
                 }
             }
             Applied::Ignored => {}
-            Applied::Gap => self.fetcher.request(cx.now, owner, version, None),
+            Applied::Gap => self.fetcher.request(cx, owner, version, None),
             Applied::TooLarge => self.refuse(cx, owner, version.run, None),
             Applied::NoRoom(bytes) => self.refuse(cx, owner, version.run, Some(bytes)),
         }
@@ -525,16 +525,17 @@ impl Store {
             ));
         }
         self.copies.mark_refused(owner);
-        self.fetcher.refuse(cx.now, owner, run, needs);
+        self.fetcher.refuse(cx, owner, run, needs);
     }
 
     /// Compares the copies with the registers of all members.
     fn compare(&mut self, cx: &Context) {
         self.compared.version = cx.node.internal_version();
         self.compared.at = cx.now;
+        self.fetcher.forget_restarted(cx);
         let review = self.copies.review(cx);
         for owner in review.unconfirmed {
-            self.fetcher.confirm(cx.now, owner);
+            self.fetcher.confirm(cx, owner);
         }
         // A holder may have missed that whole run, and the rounds after its departure are over.
         if review.has_restart {
@@ -550,7 +551,7 @@ impl Store {
             let state = member.epoch().get() ^ mix(member.incarnation().get() << 2 | member.state() as u64);
             holders = holders.wrapping_add(mix(id ^ mix(state)));
             if self.copies.is_behind(cx, member.name().id()) {
-                self.fetcher.expect(cx.now, member.name().id());
+                self.fetcher.expect(cx, member.name().id());
             }
         }
         if holders == self.compared.holders {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use sim::{Cluster, NodeId, Rng, Seed};
+use sim::{Cluster, Kernel, Link, NodeId, Rng, Seed};
 use swim_core::{MemberId, RegisterError};
 use swim_talk::{
     Bytes, CallOptions, Delivery, Dest, RawResponse, StoreChange, StoreConfig, StoreError, StoreStatus,
@@ -11,6 +11,7 @@ use swim_talk::{
 };
 
 use crate::app::{App, Apps as _, Members, addr, cluster, cluster_of, id, member, ms, run, run_until_whole};
+use crate::handoffs::restart;
 
 const TOPIC: TopicId = TopicId::new("talk/store", "1");
 
@@ -518,7 +519,7 @@ fn a_slow_reader_gets_the_values_of_each_member_in_turns() {
 #[test]
 fn a_value_of_a_megabyte_arrives_over_a_slow_link_and_is_sent_once() {
     let (mut cluster, nodes, _) = cluster(20, 2);
-    cluster.network.set_kernel(sim::Kernel::Linux);
+    cluster.network.set_kernel(Kernel::Linux);
     cluster.network.set_stream_bandwidth(Some(32_000));
     open(&mut cluster, &nodes[..1], &StoreWrite::new().set("model", vec![1; 1_000_000]));
     run(&mut cluster, ms(2_000));
@@ -595,4 +596,40 @@ fn a_copy_that_exceeds_a_limit_is_reported_and_marked_as_refused() {
             ["the key-values of \"m0\" are not copied: they exceed `max_bytes` of 10000 bytes; raise it"]
         );
     });
+}
+
+#[test]
+fn a_distant_reader_that_opens_its_store_late_catches_up_with_a_steady_writer() {
+    // On both networks, publications overtake the longer responses.
+    for (kernel, bandwidth) in [(Kernel::Kind, None), (Kernel::Linux, Some(600_000))] {
+        println!("{kernel:?}");
+        let (mut cluster, nodes, _) = cluster(23, 2);
+        cluster.network.set_kernel(kernel);
+        cluster.network.set_stream_bandwidth(bandwidth);
+        cluster.network.set_links(Link { latency: ms(40)..=ms(40), loss: 0.0 });
+        open(&mut cluster, &nodes[..1], &StoreWrite::new());
+        for round in 1..=300 {
+            write(&mut cluster, nodes[0], StoreWrite::new().set(format!("{}", round % 40), vec![7; 3_000]));
+            run(&mut cluster, ms(10));
+            if round == 50 {
+                open(&mut cluster, &nodes[1..], &StoreWrite::new());
+            }
+            let version = cluster.app(nodes[1]).talk.store_of(id(0)).map_or(0, |copy| copy.version());
+            assert!(round <= 200 || round - version < 20, "change {version} of {round}");
+        }
+    }
+}
+
+#[test]
+fn the_refusal_of_a_store_ends_with_the_process_of_its_owner() {
+    let mut members = cluster(25, 2);
+    let reader = members.1[0];
+    let small = StoreConfig::new().max_bytes(10_000);
+    members.0.with(reader, |app, now| app.talk.open_store(now, small, StoreWrite::new())).unwrap().unwrap();
+    open(&mut members.0, &members.1[1..], &StoreWrite::new().set("large", vec![0; 20_000]));
+    run(&mut members.0, ms(2_000));
+    assert_eq!(members.0.app(reader).talk.store_status(id(1)), StoreStatus::Refused);
+    restart(&mut members, 1, StoreWrite::new().set("small", "x"));
+    run(&mut members.0, ms(2_000));
+    assert_eq!(members.0.app(reader).talk.store_status(id(1)), StoreStatus::Current);
 }
