@@ -14,17 +14,20 @@
 //! `slots` has the room at each member, `unbound` the calls that wait, and `responder::callers` the member's side.
 //! `policy` sheds calls under overload, and spares members that keep failing.
 
+use alloc::collections::BinaryHeap;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use core::cmp::Reverse;
 use core::time::Duration;
 
 use bytes::Bytes;
-use swim_core::MemberId;
+use swim_core::{Instant, MemberId};
 
 use super::balance::{Candidate, Choice};
 use super::call::{Call, Callee};
 use super::state::{Binding, Input, Outcome, Route};
-use super::{Calls, explain, unbound};
+use super::unbound::{self, Group, Rank};
+use super::{Calls, explain};
 use crate::call_error::CallErrorKind;
 use crate::context::Context;
 use crate::header::{Header, Payload, Received};
@@ -164,26 +167,33 @@ impl Calls {
     }
 
     fn bind_changed(&mut self, cx: &mut Context) {
-        let mut groups = self.table.index.unbound.take_changed();
-        loop {
-            let firsts = groups.iter().map(|group| {
-                self.table.index.unbound.next_of(cx.now, group, self.policies.time_needed(group.topic))
-            });
-            let firsts = firsts.zip(0..).filter_map(|(first, at)| Some((first?, at)));
-            let Some(((_, id), at)) = firsts.min() else { break };
-            if self.table.get(id).is_some_and(|call| self.is_too_late(cx, call)) {
+        let groups = self.table.index.unbound.take_changed();
+        // The next call of each group. There can be thousands of groups, as with a subtopic for each call.
+        let mut firsts = BinaryHeap::new();
+        for group in &groups {
+            firsts.extend(self.next_unbound(cx.now, group).map(|first| Reverse((first, group))));
+        }
+        while let Some(Reverse((first @ (_, id), group))) = firsts.pop() {
+            if self.next_unbound(cx.now, group) != Some(first) {
+                // A call of another group has moved here, or has changed the time that calls on the topic need.
+            } else if self.table.get(id).is_some_and(|call| self.is_too_late(cx, call)) {
                 self.expire(cx, id, CallErrorKind::TimedOut);
-                continue;
+            } else {
+                self.table.step(cx.now, id, Input::Wake);
+                if !self.route_to_any(cx, id) {
+                    continue;
+                }
             }
-            self.table.step(cx.now, id, Input::Wake);
-            if !self.route_to_any(cx, id) {
-                groups.swap_remove(at);
-            }
+            firsts.extend(self.next_unbound(cx.now, group).map(|first| Reverse((first, group))));
         }
         while let Some((member, topic)) = self.offers.pop() {
             // If it is lost, the offer expires.
             let _sent = cx.send(member, Lane::Quick, Payload::new(Header::Decline { topic }, Bytes::new()));
         }
+    }
+
+    fn next_unbound(&mut self, now: Instant, group: &Group) -> Option<(Rank, u64)> {
+        self.table.index.unbound.next_of(now, group, self.policies.time_needed(group.topic))
     }
 
     /// Returns whether a call has waited for so long that it would probably time out if it were sent. It then ends as `Busy`,

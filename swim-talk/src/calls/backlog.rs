@@ -3,7 +3,7 @@
 //! They are sent again in their order, a few after each response, and otherwise in growing numbers until the member
 //! rejects one. New requests to the member on that topic wait behind them. Other topics do not.
 
-use alloc::collections::{BTreeMap, VecDeque};
+use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::vec::Vec;
 use core::time::Duration;
 
@@ -27,6 +27,8 @@ pub(super) type Service = (MemberId, TopicKey);
 #[cfg_attr(test, derive(Clone))]
 pub(super) struct Backlog {
     services: BTreeMap<Service, Waiting>,
+    /// The same by their next times. A driver asks for the first after each input, and each subtopic is a service.
+    deadlines: BTreeSet<(Instant, Service)>,
 }
 
 #[cfg_attr(test, derive(Clone))]
@@ -52,12 +54,14 @@ impl Backlog {
             batch: 1,
         });
         waiting.error = error;
+        self.deadlines.remove(&(waiting.next, service));
         // Only once for all requests that were sent before the first rejection.
         if waiting.batch > 1 {
             waiting.batch = 1;
             waiting.delay = (waiting.delay * 2).min(RETRY_MAX);
             waiting.next = now + waiting.delay;
         }
+        self.deadlines.insert((waiting.next, service));
     }
 
     /// Adds a request behind those that wait for the member.
@@ -104,7 +108,7 @@ impl Backlog {
 
     #[inline]
     pub(super) fn next_deadline(&self) -> Option<Instant> {
-        if self.is_empty() { None } else { self.services.values().map(|waiting| waiting.next).min() }
+        self.deadlines.first().map(|&(at, _)| at)
     }
 
     /// Returns the requests to send after a response of a member.
@@ -112,6 +116,7 @@ impl Backlog {
         let Some(waiting) = self.services.get_mut(&service) else { return Vec::new() };
         let taken = waiting.take(PER_RESPONSE);
         if taken.is_empty() {
+            self.deadlines.remove(&(waiting.next, service));
             self.services.remove(&service);
         }
         taken
@@ -119,23 +124,32 @@ impl Backlog {
 
     /// Returns all requests to a member.
     pub(super) fn take_all(&mut self, service: Service) -> Vec<u32> {
-        self.services.remove(&service).map(|mut waiting| waiting.take(usize::MAX)).unwrap_or_default()
+        let Some(mut waiting) = self.services.remove(&service) else { return Vec::new() };
+        self.deadlines.remove(&(waiting.next, service));
+        waiting.take(usize::MAX)
     }
 
     /// Returns the requests whose delay has passed.
     pub(super) fn take_due(&mut self, now: Instant) -> Vec<u32> {
+        let due = self.deadlines.iter().take_while(|&&(at, _)| at <= now);
+        let services: BTreeSet<Service> = due.map(|&(_, service)| service).collect();
         let mut taken = Vec::new();
-        self.services.retain(|_, waiting| {
-            if waiting.next > now {
-                return true;
+        for service in services {
+            let Some(waiting) = self.services.get_mut(&service) else {
+                violated!("a deadline ends with its service");
+                continue;
+            };
+            self.deadlines.remove(&(waiting.next, service));
+            if waiting.requests.is_empty() {
+                // The next rejection starts with a short delay again.
+                self.services.remove(&service);
+                continue;
             }
-            let due = waiting.take(waiting.batch);
+            taken.extend(waiting.take(waiting.batch));
             waiting.batch = (waiting.batch * 2).min(BATCH_MAX);
             waiting.next = now + waiting.delay;
-            taken.extend_from_slice(&due);
-            // Without a rejection until then, the next one starts with a short delay again.
-            !due.is_empty()
-        });
+            self.deadlines.insert((waiting.next, service));
+        }
         taken
     }
 }

@@ -98,8 +98,12 @@ impl Unbound {
     }
 
     pub(super) fn has_topic(&self, topic: TopicKey) -> bool {
+        !self.is_empty() && self.groups_of(topic).next().is_some()
+    }
+
+    fn groups_of(&self, topic: TopicKey) -> impl Iterator<Item = &Group> {
         let first = Group { topic, among: None, except: Vec::new() };
-        !self.is_empty() && self.groups.range(first..).next().is_some_and(|(group, _)| group.topic == topic)
+        self.groups.range(first..).map(|(group, _)| group).take_while(move |group| group.topic == topic)
     }
 
     /// Returns the oldest call of a group that has kept its place.
@@ -109,6 +113,8 @@ impl Unbound {
 
     /// Returns the call of a group that is sent next, after passing over those with less time than `needed`.
     pub(super) fn next_of(&mut self, now: Instant, group: &Group, needed: TimeNeeded) -> Option<(Rank, u64)> {
+        #[cfg(test)]
+        tests::VISITS.with(|visits| visits.set(visits.get() + 1));
         let line = self.groups.get_mut(group)?;
         while let Some(first) = line.in_order.first_entry() {
             let &(deadline, place) = first.get();
@@ -154,7 +160,7 @@ impl Unbound {
     /// Returns the groups whose first call may find room now.
     pub(super) fn take_changed(&mut self) -> Vec<Group> {
         let changed = mem::take(&mut self.changed);
-        self.groups.keys().filter(|group| changed.contains(&group.topic)).cloned().collect()
+        changed.into_iter().flat_map(|topic| self.groups_of(topic)).cloned().collect()
     }
 
     pub(super) fn next_deadline(&self) -> Option<Instant> {
@@ -166,5 +172,49 @@ impl Unbound {
             self.next_retry = now + RETRY;
             self.mark_all_changed();
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    extern crate std;
+
+    use alloc::format;
+    use core::cell::Cell;
+
+    use bytes::Bytes;
+    use swim_core::{ClusterId, Config, Epoch, Keyring, Local, Machine as _, Name, Node};
+
+    use super::*;
+    use crate::{CallOptions, Dest, SubscribeOptions, Talk, TalkConfig, TopicId};
+
+    std::thread_local! {
+        /// Number of searches for the next call of a group.
+        pub(super) static VISITS: Cell<usize> = const { Cell::new(0) };
+    }
+
+    #[test]
+    fn a_retry_of_calls_on_separate_subtopics_takes_linear_work() {
+        const CALLS: usize = 200;
+        let addr: core::net::SocketAddr = ([10, 0, 0, 1], 7946).into();
+        let name = Name::new("m").unwrap();
+        let local =
+            Local { cluster: ClusterId::from_name("any"), name, addr: addr.into(), epoch: Epoch::default() };
+        let start = Instant::ZERO;
+        let node = Node::new(Config::lan(), local, Keyring::plain(), [1; 32], start).unwrap();
+        let mut talk = Talk::new(node, TalkConfig::default()).unwrap();
+        let inbox =
+            talk.open(start, &[TopicId::new("job/", "raw")], SubscribeOptions::new().max_active(1)).unwrap();
+        for number in 0..=CALLS {
+            let topic = TopicId::new(&format!("job/{number}"), "raw");
+            talk.ask(start, Dest::Any, topic, Bytes::new(), CallOptions::new()).unwrap();
+        }
+        // The first job keeps the only slot, so the others are returned.
+        assert!(talk.next_delivery(start, inbox).is_some());
+        talk.handle_timeout(start + 5 * RETRY);
+        assert_eq!(talk.load().calls_waiting, CALLS);
+        VISITS.set(0);
+        talk.handle_timeout(start + 6 * RETRY);
+        assert!((CALLS..=3 * CALLS).contains(&VISITS.get()), "{} visits", VISITS.get());
     }
 }
