@@ -21,6 +21,19 @@ const DETECTION_CHILD: u64 = 40;
 const LOSS_CHILD: u64 = 44;
 /// The same for the uptime of the first processes.
 const UPTIME_CHILD: u64 = 47;
+/// The same for `tombstone`, for the introduction of a key, and for jobs.
+const TOMBSTONE_CHILD: u64 = 60;
+const FIRST_KEY_CHILD: u64 = 61;
+const JOBS_CHILD: u64 = 62;
+/// The valid range of `tombstone`, in seconds, below and above its default. Only runs without long partitions get the lower
+/// one: members that have forgotten each other need an operator.
+const SHORT_TOMBSTONE: RangeInclusive<u64> = 1..=86_400;
+const LONG_TOMBSTONE: RangeInclusive<u64> = 86_400..=30 * 86_400;
+/// Share of the plain clusters that get their first key.
+const WITH_FIRST_KEY: f64 = 0.2;
+/// Share of the other runs with jobs, whose names are used once, and the maximum number of these.
+const WITH_JOBS: f64 = 0.08;
+const JOBS_MAX: u64 = 40;
 /// Share of the runs whose first processes are old.
 const WITH_UPTIME: f64 = 0.3;
 /// Their uptime. The low 32 bits of an epoch wrap every 49.7 days.
@@ -138,8 +151,11 @@ fn chaos(seed: u64, count: u32, rng: &mut Rng, switches: &[&str]) -> String {
     let links = |loss: u64| format!("links {} to {} loss {loss} %", latency[0], latency[1]);
 
     let mut settings = vec![format!("seed {seed}"), links(loss.min(BOOT_LOSS_MAX))];
-    if forgets_soon {
-        settings.push("tombstone 20 s".into());
+    settings.extend(draw_tombstone(seed, forgets_soon));
+    let first_key = &mut Rng::new(Seed::from(seed).child(FIRST_KEY_CHILD));
+    let gets_key = suites.is_none() && first_key.chance(WITH_FIRST_KEY);
+    if gets_key {
+        settings.push("key_mode send-plain".into());
     }
     if rng.chance(0.3) {
         settings.push("max_events 16".into());
@@ -196,7 +212,8 @@ fn chaos(seed: u64, count: u32, rng: &mut Rng, switches: &[&str]) -> String {
     let (mut core, together) = (all, if rng.chance(0.02) { 600 } else { 30 });
     core.sort_unstable();
 
-    let mut text = cluster(seed, count, preset, suites, &settings);
+    let first_suites = if gets_key { Some(draw_suites(first_key)) } else { suites };
+    let mut text = cluster(seed, count, preset, first_suites, &settings);
     if rng.chance(0.2) {
         text += "foreigners 2\n";
     }
@@ -209,12 +226,42 @@ fn chaos(seed: u64, count: u32, rng: &mut Rng, switches: &[&str]) -> String {
     let mut draws = FaultDraws::new(rng, count, latecomers);
     (draws.core, draws.suites, draws.forgets_soon) = (core.clone(), suites, forgets_soon);
     (draws.has_middleboxes, draws.proxied) = (has_middleboxes, proxied);
+    let jobs = &mut Rng::new(Seed::from(seed).child(JOBS_CHILD));
+    if gets_key {
+        introduce_key(&mut draws, first_key, chaos_ms);
+    } else if jobs.chance(WITH_JOBS) {
+        let count = jobs.number(1..=JOBS_MAX);
+        draws.add_line(0, format!("jobs {count} every {}", Time(jobs.scaled(1..=chaos_ms / count))));
+    }
     text += &draws.draw(chaos_ms);
     let _ = write!(text, "expect recovery of {}", nodes(&core));
     if !beside.is_empty() {
         let _ = write!(text, " beside {}", nodes(&beside));
     }
     text + &format!(" for {together} s\nexpect shutdown\n")
+}
+
+fn draw_tombstone(seed: u64, forgets_soon: bool) -> Option<String> {
+    let mut rng = Rng::new(Seed::from(seed).child(TOMBSTONE_CHILD));
+    let seconds = match forgets_soon {
+        true if rng.chance(0.3) => 20,
+        true => rng.scaled(SHORT_TOMBSTONE),
+        false if rng.chance(0.1) => rng.scaled(LONG_TOMBSTONE),
+        false => return None,
+    };
+    Some(format!("tombstone {seconds} s"))
+}
+
+/// Takes one node after the other from `send-plain` to `accept-plain`, and then to `strict`. Most runs stop midway, so that
+/// the cluster has to recover with two modes.
+fn introduce_key(draws: &mut FaultDraws<'_>, rng: &mut Rng, chaos_ms: u64) {
+    let mut order: Vec<_> = (0..draws.nodes).map(NodeId).collect();
+    rng.shuffle(&mut order);
+    let all = ["accept-plain", "strict"].into_iter().flat_map(|mode| order.iter().map(move |node| (node, mode)));
+    let steps = rng.number(1..=2 * u64::from(draws.nodes));
+    for (step, (node, mode)) in (0..steps).zip(all) {
+        draws.add_line(chaos_ms * step / steps, format!("keys {node} {mode}"));
+    }
 }
 
 /// An attacker with the key, and honest members, some of which get new addresses.

@@ -200,6 +200,10 @@ impl<M: Participant> World<M> {
 
 /// Time between the leave of a node and the end of its process; longer than any leave takes.
 pub(crate) const EXIT: Duration = Duration::from_secs(4);
+/// Time between the start of a job and its leave.
+pub(crate) const JOB_TIME: Duration = Duration::from_secs(1);
+/// Number of nodes through which a job joins.
+const JOB_SEEDS: usize = 3;
 /// Maximum time until a node notices that the address of its host has changed.
 pub(crate) const NOTICE: Duration = Duration::from_secs(5);
 /// First numbers of the addresses for nodes that move, and for copies of nodes.
@@ -352,6 +356,42 @@ impl<M: Participant> World<M> {
         }
         self.cluster
             .with(nodes[turn], |machine, _| machine.change_keys(|keyring| step.take(keyring, key)).is_ok());
+    }
+
+    /// Changes the keyring of a node, also for its later starts.
+    pub(crate) fn change_keys(
+        &mut self,
+        node: NodeId,
+        change: impl Fn(&mut Keyring) -> Result<(), KeyringError>,
+    ) -> Result<(), String> {
+        let file = self.files.entry(node).or_insert_with(|| self.population.keyring.clone());
+        let changed = change(file).and_then(|()| {
+            self.cluster.with(node, |machine, _| machine.change_keys(&change)).unwrap_or(Ok(()))
+        });
+        changed.map_err(|error| format!("{node} refuses: {error}"))
+    }
+
+    /// Starts members with new names at this interval. Each joins through nodes that run now, and leaves after [`JOB_TIME`].
+    pub(crate) fn start_jobs(&mut self, count: u32, every: Duration) -> Result<(), String> {
+        let seeds = self.cluster.machines().addrs(self.running().into_iter().take(JOB_SEEDS));
+        // A scenario has numbered them already.
+        let jobs: Vec<_> = (0..count).map(|_| self.population.reserve(&mut self.cluster)).collect();
+        let has_programs = self.cluster.machines().iter().any(|(_, machine)| machine.program().is_some());
+        if has_programs || self.population.has_identities {
+            return Err("jobs run only in a cluster without messages and identities".into());
+        }
+        let population = Rc::new(Population { seeds, ..self.population.clone() });
+        let mut start = self.cluster.now();
+        for job in jobs {
+            let population = Rc::clone(&population);
+            self.cluster.at(start, move |cluster| population.restart(cluster, job, &population.seeds));
+            self.cluster.at(start + JOB_TIME, move |cluster| {
+                cluster.with(job, M::leave);
+                exit(cluster, job);
+            });
+            start = start + every;
+        }
+        Ok(())
     }
 
     /// Issues a new identity to a node, which uses it from its next start on.

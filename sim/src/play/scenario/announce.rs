@@ -250,6 +250,7 @@ fn member_effect(fault: &MemberFault) -> Option<Effect> {
         | MemberFault::Copy(_)
         | MemberFault::Reconfigure { .. }
         | MemberFault::Key { .. }
+        | MemberFault::KeyMode { .. }
         | MemberFault::Rotate { .. } => Effect::everywhere(Interference),
         MemberFault::Crash(_)
         | MemberFault::Linger(_)
@@ -262,6 +263,7 @@ fn member_effect(fault: &MemberFault) -> Option<Effect> {
         | MemberFault::Set { .. }
         | MemberFault::Remove { .. }
         | MemberFault::Join { .. }
+        | MemberFault::Jobs { .. }
         | MemberFault::Listen(_)
         | MemberFault::Switches(_) => return None,
     })

@@ -101,6 +101,11 @@ impl<'a> FaultDraws<'a> {
         }
     }
 
+    /// Adds a line that was chosen with another generator, so that the other faults stay the same.
+    pub(crate) fn add_line(&mut self, at_ms: u64, line: String) {
+        self.lines.push(Line { at_ms, does: Does::Other(line) });
+    }
+
     /// Draws the faults of this time. Returns their lines.
     pub(crate) fn draw(mut self, time_ms: u64) -> String {
         let down = self.down.clone();

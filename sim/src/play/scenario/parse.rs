@@ -228,10 +228,14 @@ impl Parser {
             Some(Act::Foreigners(count)) => self.number(*count, false)?,
             Some(Act::TakeOver(nodes)) => self.known.nodes = self.known.nodes.without(nodes),
             Some(Act::Faults(faults) | Act::OneByOne { faults, .. }) => {
-                // A copy of a node has the next number.
-                let is_copy = |fault: &&Fault| matches!(fault, Fault::Member(MemberFault::Copy(_)));
-                let copies = faults.iter().filter(is_copy).count();
-                self.number(u32::try_from(copies).unwrap_or(u32::MAX), false)?;
+                // Copies of nodes, and jobs, have the next numbers.
+                for fault in faults {
+                    match fault {
+                        Fault::Member(MemberFault::Copy(_)) => self.number(1, false)?,
+                        Fault::Member(MemberFault::Jobs { count, .. }) => self.number(*count, false)?,
+                        _ => {}
+                    }
+                }
             }
             _ => {}
         }

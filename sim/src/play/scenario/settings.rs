@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use swim_core::{Config, Key, Keyring, Suite};
+use swim_core::{Config, Key, Keyring, Mode, Suite};
 use swim_talk::StoreConfig;
 
 use super::format::NodeSet;
@@ -19,6 +19,13 @@ use crate::{Link, Rng};
 const FIRST: u8 = 1;
 /// Maximum of a limit of key-values, in bytes.
 const STORE_LIMIT_MAX: u64 = 1 << 30;
+
+/// The steps by which a cluster gets its first key. The first two last as long as a keyring allows.
+pub(super) const KEY_MODES: &[(&str, Mode)] = &[
+    ("send-plain", Mode::SendPlain { until: u64::MAX }),
+    ("accept-plain", Mode::AcceptPlain { until: u64::MAX }),
+    ("strict", Mode::Strict),
+];
 
 /// Settings and keys that all members start with.
 #[derive(Clone, Debug)]
@@ -53,6 +60,8 @@ pub(super) struct Setup {
     pub(super) named_latecomers: NodeSet,
     /// Whether members need identities.
     pub(super) identities: bool,
+    /// How members handle plain frames at first; `None` for the default of a keyring.
+    pub(super) key_mode: Option<Mode>,
     /// Whether members watch for exits.
     pub(super) watches: bool,
     /// Whether members report their packet loss.
@@ -89,6 +98,7 @@ enum Setting {
     Latecomers,
     Links,
     Identities,
+    KeyMode,
     Watches,
     LossReports,
     IdleTimeout,
@@ -133,6 +143,7 @@ const SETTINGS: &[(&str, Setting)] = &[
     ("latecomers", Setting::Latecomers),
     ("links", Setting::Links),
     ("identities", Setting::Identities),
+    ("key_mode", Setting::KeyMode),
     ("watches", Setting::Watches),
     ("loss_reports", Setting::LossReports),
     ("idle_timeout", Setting::IdleTimeout),
@@ -144,8 +155,8 @@ const SETTINGS: &[(&str, Setting)] = &[
 /// Settings that seeds draw, with two ranges: for the whole cluster, where no value may violate a law by itself, and for a
 /// single node for a while. Times are in milliseconds.
 ///
-/// Rounds of gossip must be shorter than suspicions, and streams must last longer than a few slow round trips. `tombstone` and
-/// `max_members` are left out: a node that forgets dead members violates a law by itself.
+/// Rounds of gossip must be shorter than suspicions, and streams must last longer than a few slow round trips. A node that forgets
+/// members behind a partition violates a law by itself. So `max_members` is left out, and `tombstone` depends on the faults.
 pub(super) const DRAWN: &[(&str, &str, [u64; 2], [u64; 2])] = &[
     ("indirect_probes", "", [0, 8], [0, 8]),
     ("suspicion_multiplier", "", [1, 100], [1, 100]),
@@ -226,6 +237,10 @@ impl Settings {
                     return Err(Problem::Setting { text: "only a sealed cluster has identities".into() });
                 }
                 Setting::Identities => setup.identities = true,
+                Setting::KeyMode if self.keys.is_empty() => {
+                    return Err(Problem::Setting { text: "only a sealed cluster has a key_mode".into() });
+                }
+                Setting::KeyMode => setup.key_mode = Some(words.one_of(KEY_MODES)?),
                 Setting::Watches => setup.watches = true,
                 Setting::LossReports => setup.loss_reports = true,
                 Setting::IdleTimeout => setup.idle_timeout = Some(words.period()?),
@@ -272,12 +287,19 @@ impl Settings {
 
     /// Returns the keyring with which nodes start.
     pub(super) fn keyring(&self) -> Keyring {
-        self.keys.get(&FIRST).cloned().map_or_else(Keyring::plain, Keyring::sealed)
+        let mut keyring = self.keys.get(&FIRST).cloned().map_or_else(Keyring::plain, Keyring::sealed);
+        if let Some(mode) = self.setup.key_mode {
+            keyring.set_mode(mode).expect("only a sealed cluster has a mode");
+        }
+        keyring
     }
 
     /// Returns a keyring with all keys of the scenario, to read every frame.
     pub(super) fn reader(&self) -> Keyring {
         let mut reader = self.keyring();
+        if self.setup.key_mode.is_some() {
+            reader.set_mode(Mode::AcceptPlain { until: u64::MAX }).expect("only a sealed cluster has a mode");
+        }
         for key in self.keys.iter().filter(|(number, _)| **number != FIRST).map(|(_, key)| key) {
             reader.install(key.clone()).expect("fewer keys than a keyring takes");
         }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use swim_codec::limits::REGISTER_VALUE_MAX;
-use swim_core::{Config, Key, Membership as _, SetRegisters as _};
+use swim_core::{Config, Key, Membership as _, Mode, SetRegisters as _};
 
 use super::super::command::{Act, Command};
 use super::super::draws::{DrawnFault, FaultDraws, harmless, separates};
@@ -13,7 +13,7 @@ use super::super::settings::{self, Setup};
 use super::super::words::Words;
 use super::story::suite;
 use super::{FOR_EVER, Verb, each, one_by_one};
-use crate::world::{EXIT, KeyStep, NOTICE, NewAddress, Participant, SWITCHES, Startup, World, exit};
+use crate::world::{EXIT, JOB_TIME, KeyStep, NOTICE, NewAddress, Participant, SWITCHES, Startup, World, exit};
 use crate::{Cluster, NodeId};
 
 #[derive(Clone, Debug)]
@@ -73,6 +73,11 @@ pub(in super::super) enum MemberFault {
     Save(NodeId),
     /// Starts a copy of the disk on another host.
     Copy(NodeId),
+    /// Starts members with new names, one after the other, which join and leave.
+    Jobs {
+        count: u32,
+        every: Duration,
+    },
     Set {
         node: NodeId,
         key: String,
@@ -96,6 +101,11 @@ pub(in super::super) enum MemberFault {
         node: NodeId,
         step: KeyStep,
         key: Key,
+    },
+    /// Changes how the keyring handles plain frames, also for later starts.
+    KeyMode {
+        node: NodeId,
+        mode: Mode,
     },
     /// The next `count` of these nodes take their step of a rotation between two keys.
     Rotate {
@@ -294,6 +304,14 @@ pub(super) const VERBS: &[Verb] = &[
         "copies of their disks run on other hosts under the same names, until `expect recovery`",
         |words| each(words, MemberFault::Copy),
     ),
+    Verb::new(
+        "jobs N every TIME",
+        "starts members whose names are used once; each joins through nodes that run now, and leaves after a second",
+        |words| {
+            let count = words.some(TIMES_MAX)?;
+            Ok(Command::fault(MemberFault::Jobs { count, every: words.duration_after("every")? }))
+        },
+    ),
     Verb::new("join NODES through NODES", "they join again, through these", |words| {
         let nodes = words.nodes()?;
         words.need("through")?;
@@ -301,7 +319,8 @@ pub(super) const VERBS: &[Verb] = &[
         Ok(Command::all(&nodes, |node| MemberFault::Join { node, through: through.clone() }))
     }),
     Verb::new(
-        "keys NODES install N [hmac|chacha|aes] | keys NODES use N | keys NODES remove N",
+        "keys NODES install N [hmac|chacha|aes] | keys NODES use N | keys NODES remove N | \
+         keys NODES send-plain|accept-plain|strict",
         "changes their keyrings, where a sealed cluster starts with key 1; a node that restarts keeps its keys",
         keys,
     ),
@@ -367,6 +386,14 @@ fn stop(words: &mut Words<'_>, nodes: &NodeSet, stop: fn(NodeId) -> MemberFault)
 
 fn keys(words: &mut Words<'_>) -> Result<Command, Problem> {
     let nodes = words.nodes()?;
+    if let Some(&(_, mode)) = settings::KEY_MODES.iter().find(|(word, _)| words.eat(word)) {
+        if words.known().settings.setup.key_mode.is_none() {
+            // The laws could not read plain frames.
+            let text = "only a cluster that starts with a mode can change it: `cluster N sealed with key_mode send-plain`";
+            return Err(Problem::Setting { text: text.into() });
+        }
+        return Ok(Command::all(&nodes, |node| MemberFault::KeyMode { node, mode }));
+    }
     let step =
         words.one_of(&[("install", KeyStep::Install), ("use", KeyStep::Use), ("remove", KeyStep::Remove)])?;
     let number = u8::try_from(words.some(NUMBERS)?).unwrap_or(u8::MAX);
@@ -489,6 +516,7 @@ impl MemberFault {
                 world.saved.insert(*node, machine.node().snapshot());
             }
             Self::Copy(node) => world.copy(*node)?,
+            Self::Jobs { count, every } => world.start_jobs(*count, *every)?,
             Self::Set { node, key, value } => {
                 let values = value.bytes(world.cluster.now().as_nanos());
                 // That is how earlier releases write to a state channel.
@@ -516,16 +544,8 @@ impl MemberFault {
                     world.command(*node, |machine, now| machine.reconfigure(now, (**config).clone()))?;
                 taken.map_err(|error| format!("{node} refuses: {error}"))?;
             }
-            Self::Key { node, step, key } => {
-                let file = world.files.entry(*node).or_insert_with(|| world.population.keyring.clone());
-                let taken = step.take(file, key).and_then(|()| {
-                    let taken = world
-                        .cluster
-                        .with(*node, |machine, _| machine.change_keys(|keyring| step.take(keyring, key)));
-                    taken.unwrap_or(Ok(()))
-                });
-                taken.map_err(|error| format!("{node} refuses: {error}"))?;
-            }
+            Self::Key { node, step, key } => world.change_keys(*node, |keyring| step.take(keyring, key))?,
+            Self::KeyMode { node, mode } => world.change_keys(*node, |keyring| keyring.set_mode(*mode))?,
             Self::Rotate { count, nodes, keys } => {
                 for _ in 0..*count {
                     world.rotate(nodes, keys);
@@ -542,6 +562,7 @@ impl MemberFault {
     pub(in super::super) fn lasts(&self) -> Duration {
         match self {
             Self::Bounce { down, .. } => *down,
+            Self::Jobs { count, every } => every.saturating_mul(*count) + JOB_TIME + EXIT,
             Self::StopUnlessLast { node, stop } => stop(*node).lasts(),
             // Connections to the old address break during this time.
             Self::Readdress { to: NewAddress::Replaced | NewAddress::Added, .. } => {
