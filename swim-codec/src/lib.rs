@@ -120,6 +120,7 @@ mod deprecated;
 mod frame;
 mod id;
 mod identity;
+mod join;
 mod key;
 mod keyring;
 pub mod limits;
@@ -144,6 +145,7 @@ pub use id::{ClusterId, Destination, Fingerprint, InvalidName, MemberId, Name, N
 pub use identity::{
     Ban, Certificate, DOCUMENT_MAX, Document, Identity, InvalidDocument, Operator, OperatorKey, Proof, Proofs,
 };
+pub use join::{JoinMessage, JoinMessages};
 pub use key::{InvalidKey, Key, KeyFingerprint, KeyId, Suite};
 pub use keyring::{KeyMismatch, KeyMismatches, Keyring, KeyringError, Mode};
 pub use link::{CHUNK_OVERHEAD, LinkMessage, LinkMessages, LinkOpen, PAYLOAD_OVERHEAD};

@@ -120,6 +120,15 @@ impl Windows {
         }
     }
 
+    /// Removes the window of a sender, which must then be [admitted](Self::admit) again.
+    pub fn forget(&mut self, sender: MemberId) {
+        let Some(position) = self.positions.remove(&sender) else { return };
+        self.entries.swap_remove(position);
+        if let Some(moved) = self.entries.get(position) {
+            self.positions.insert(moved.sender, position);
+        }
+    }
+
     /// Returns the highest sequence received in the current epoch of a sender; `None` if the sender is unknown.
     #[must_use]
     pub fn highest(&self, sender: MemberId) -> Option<Sequence> {
@@ -337,6 +346,26 @@ mod tests {
 
     fn sequence(value: u64) -> Sequence {
         Sequence::new(value).unwrap()
+    }
+
+    #[test]
+    fn a_forgotten_sender_is_a_stranger_and_the_others_keep_their_windows() {
+        let header = |sender: u8| Header {
+            cluster: crate::ClusterId::from_name("test"),
+            sender: MemberId::from_bytes([sender; 8]),
+            epoch: Epoch::default(),
+            sequence: sequence(5),
+            destination: crate::Destination::UNKNOWN,
+        };
+        let mut windows = Windows::new(3);
+        for sender in 0..3 {
+            windows.admit(&header(sender));
+        }
+        windows.forget(header(0).sender);
+        windows.forget(header(9).sender);
+        windows.admit(&header(3));
+        assert_eq!(windows.record(&header(0)), Freshness::Stranger);
+        assert_eq!([1, 2, 3].map(|sender| windows.record(&header(sender))), [Freshness::Replayed; 3]);
     }
 
     /// A reference implementation that stores every sequence.
