@@ -99,8 +99,8 @@ pub struct Config {
     /// h. With 5 s instead of 10 s, a partition heals half a second sooner, for twice as many pings to dead members.
     #[cfg_attr(feature = "serde", serde(deserialize_with = "readable::duration"))]
     pub heal_interval: Duration,
-    /// Time after which a member that failed or left is forgotten. Until then, old claims cannot bring it back, so this
-    /// should be much longer than the lifetime of old packets. 1 s to 30 days.
+    /// Time after which a member that failed or left is forgotten. Until then, and for at least twice the longest
+    /// suspicion, old claims cannot bring it back. It should be much longer than the lifetime of old packets. 1 s to 30 days.
     #[cfg_attr(feature = "serde", serde(deserialize_with = "readable::duration"))]
     pub tombstone: Duration,
     /// Maximum time for which a leaving node announces its leave. It is doubled if nothing was sent by then. 10 ms to 1
@@ -114,7 +114,7 @@ pub struct Config {
     /// Increase it if many members share an address. 1 to 64.
     pub streams_per_source: u8,
     /// Maximum number of members that one member can introduce in a minute. More are rejected and counted. The response
-    /// of a seed to a joining node does not count. 1 to 1 048 576.
+    /// of a seed to a joining node does not count, and members that have failed or left count separately. 1 to 1 048 576.
     pub newcomers_per_minute: u32,
     /// Maximum number of members, including those that failed or left. Beyond it, a new member replaces one that failed
     /// or left. If all are alive, new members are rejected and counted. 2 to 1 048 576.

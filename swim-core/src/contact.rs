@@ -25,8 +25,9 @@
 //!   the last one, however long ago it was declared dead. [`Absence::of`] says which members count as silent.
 //! * **Neither time nor a restart is evidence.** A silent member stays [missing](MissingMember) when its tombstone expires, and
 //!   so does each member of a snapshot that may still run. The next snapshot has them again.
-//! * **A cluster knows better than a memory.** Once a probe is answered, only the table counts. Members do not tell a new node
-//!   who has left, so it would otherwise miss those for ever.
+//! * **A cluster knows better than a memory.** Once a probe is answered, only the table counts. Members do not always tell a
+//!   new node who has left, so it would otherwise miss those for ever. But a member of the snapshot that had failed, or that has
+//!   failed according to the cluster, stays silent for the time of a tombstone.
 //! * **A node that hears nobody cannot judge.** It still declares members dead, so that nothing waits for them. But it doubts
 //!   those failures until the members have had the time to refute them, or their tombstones expire.
 //!
@@ -38,6 +39,8 @@
 //!   that can receive but not send is `CutOff` only when its peers have stopped sending to it, or it has declared all dead.
 //! * A node that restarts alone cannot know whether the members of its snapshot have left meanwhile. It keeps them in memory
 //!   until one responds: up to `max_members`, each with about 400 bytes and its registers.
+//! * A node without a snapshot does not count members that had failed before its start. Neither does one whose snapshot has such a
+//!   member as live, if the peer from which it gets the table has restarted since the failure, too.
 //! * A snapshot from before 0.8 does not record which failed members may still run, so the node expects none of them.
 //! * A node without live peers notices about one `heal_interval` late that a doubt, or a tombstone after a restart, has expired.
 //! * A member that was seen to exit may have restarted behind a partition. The last member cannot know that.
@@ -47,10 +50,11 @@ use core::fmt;
 use core::ops::RangeInclusive;
 use core::time::Duration;
 
-use swim_codec::{Keyring, MemberId, State};
+use swim_codec::{Epoch, Keyring, MemberId, State};
 
 use crate::machine::Instant;
-use crate::members::missing::MissingMember;
+use crate::members::Table;
+use crate::members::missing::{Cause, MissingMember};
 use crate::members::row::{Refusal, RowRef};
 
 /// Time for which failures stay in doubt after a cut has ended. Members return one by one, within some heal intervals.
@@ -176,6 +180,8 @@ pub(crate) struct ContactHistory {
     pub(crate) time_in_contact: Duration,
     /// Time at which a member last departed, or a silent one was dismissed.
     pub(crate) last_departure: Option<Instant>,
+    /// Time at which an operator last dismissed a member.
+    pub(crate) last_dismissal: Option<Instant>,
     /// Set if the tombstone of a failed member has expired since a probe was last answered.
     pub(crate) has_forgotten_failure: bool,
     pub(crate) missing: BTreeMap<MemberId, MissingMember>,
@@ -192,14 +198,36 @@ struct Doubt {
 }
 
 impl ContactHistory {
-    pub(crate) fn on_probe_answered(&mut self, now: Instant, probe_interval: Duration) {
+    pub(crate) fn on_probe_answered(&mut self, now: Instant, probe_interval: Duration, table: &Table) {
         self.time_in_contact = self.time_in_contact.saturating_add(probe_interval);
         self.has_forgotten_failure = false;
         if !self.missing.is_empty() {
-            self.missing.clear();
+            self.drop_missing(table);
         }
         if let Some(doubt) = &mut self.doubt {
             doubt.contact_since.get_or_insert(now);
+        }
+    }
+
+    /// Drops the missing members, except those of the snapshot that are known to have failed.
+    #[cold]
+    fn drop_missing(&mut self, table: &Table) {
+        if self.restored_at.is_none() {
+            return self.missing.clear();
+        }
+        self.missing.retain(|&id, member| {
+            if member.cause == Cause::Restored && (!member.was_live() || table.is_dead(id)) {
+                member.cause = Cause::Silent;
+                member.expire();
+            }
+            member.cause == Cause::Silent
+        });
+    }
+
+    /// Handles the leave of a member that had departed before this node learned of it.
+    pub(crate) fn on_earlier_leave(&mut self, member: MemberId, epoch: Epoch) {
+        if self.missing.get(&member).is_some_and(|missing| missing.claim().epoch <= epoch) {
+            self.missing.remove(&member);
         }
     }
 

@@ -52,6 +52,8 @@ pub(crate) struct Context {
     /// stamp.
     pub(crate) stamp: u64,
     pub(crate) lost_addresses: LostAddresses,
+    /// Members that the table has dropped during this input.
+    pub(crate) forgotten: Vec<MemberId>,
     pub(crate) contact: ContactHistory,
     pub(crate) gossip: Gossip,
     pub(crate) pace: Pace,
@@ -113,6 +115,7 @@ impl Context {
             channels: ChannelTable::default(),
             stamp: 0,
             lost_addresses: LostAddresses::default(),
+            forgotten: Vec::new(),
             contact: ContactHistory::default(),
             gossip: Gossip::default(),
             pace: Pace::default(),
@@ -314,6 +317,23 @@ impl Context {
         self.queue_gossip(Update::Claim(member), if is_news { Urgency::News } else { Urgency::Regular });
     }
 
+    /// Gossips the leaves again that members may have missed in a partition, which caused a failure at this time. Anti-entropy
+    /// would not bring them, because departed members are not in the checksums.
+    pub(crate) fn gossip_leaves_since(&mut self, failure: Instant) {
+        // The partition began earlier: by a suspicion, and by the probes that led to it.
+        let lead = self.config.longest_suspicion(self.table.len()).saturating_mul(2);
+        let is_missed = |&member: &MemberIndex| {
+            let row = self.table.get(member);
+            row.is_some_and(|row| {
+                row.state() == State::Left && row.announced && failure.since(row.since) <= lead
+            })
+        };
+        let leaves: Vec<_> = self.table.recently_left().iter().filter(is_missed).collect();
+        for member in leaves {
+            self.queue_gossip(Update::Claim(member), Urgency::Regular);
+        }
+    }
+
     /// Gossips the claim about a suspect again, with another accuser.
     pub(crate) fn gossip_confirmation(&mut self, suspect: MemberIndex) {
         if self.table.live() <= FEW {
@@ -424,9 +444,21 @@ pub(crate) struct Before {
 
 /// Members.
 impl Context {
+    /// Handles a sign of life of a member: an operator who has dismissed it was wrong.
+    #[inline]
+    pub(crate) fn revoke_dismissal(&mut self, member: MemberId) {
+        // The last frames of a process that has just ended may still be on their way.
+        if self.contact.last_dismissal.is_some_and(|at| self.now.since(at) > self.config.probe_timeout)
+            && let Some(index) = self.table.find_id(member)
+            && self.table.get(index).is_some_and(|row| row.is_dismissed())
+        {
+            self.table.set_dismissed(index, false);
+        }
+    }
+
     /// Reports that a member is new or has come back.
     pub(crate) fn announce_arrival(&mut self, index: MemberIndex) {
-        self.table.set_announced(index);
+        self.table.set_announced(index, true);
         let Some(row) = self.table.row(index) else { return };
         self.contact.missing.remove(&row.id);
         self.events.push_with(|| Fact::Joined { member: row.peer() });
@@ -463,6 +495,53 @@ impl Context {
                 });
             }
         }
+    }
+
+    /// Removes a hidden member. `node::per_member` lists the state about it.
+    pub(crate) fn remove_member(&mut self, index: MemberIndex, id: MemberId) {
+        let Self {
+            keyring,
+            timers,
+            outbox,
+            table,
+            registers,
+            forgotten,
+            restarts,
+            // Cleared when it was hidden.
+            gossip: _,
+            // They outlive a tombstone on purpose.
+            lost_addresses: _,
+            contact: _,
+            channels: _,
+            // Their entries end by themselves.
+            last_datagram: _,
+            exchanges: _,
+            events: _,
+            // Nothing about a member.
+            config: _,
+            cluster: _,
+            headers: _,
+            initial_epoch: _,
+            started: _,
+            now: _,
+            rng: _,
+            lifecycle: _,
+            ended_by: _,
+            stamp: _,
+            pace: _,
+            health: _,
+            stream_only_probes: _,
+            last_received: _,
+            store_changes: _,
+            stats: _,
+            switches: _,
+        } = self;
+        keyring.forget(id);
+        restarts.forget(id);
+        timers.clear(Timer::Member(index));
+        outbox.forget_member(index);
+        table.remove(index, registers);
+        forgotten.push(id);
     }
 
     fn announce_registers(&mut self, index: MemberIndex) {
@@ -586,7 +665,7 @@ impl Context {
         }
     }
 
-    /// Removes the registers of a member that has restarted. They belong to its previous epoch.
+    /// Removes the registers of a member that has restarted, or whose tombstone has ended.
     pub(crate) fn clear_registers(&mut self, index: MemberIndex) {
         self.stop_gossip_of_registers(index);
         self.table.clear_registers(index, &mut self.registers);

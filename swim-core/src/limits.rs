@@ -78,10 +78,11 @@ impl<const MAX: u32> ForgeryLimit<MAX> {
 /// once.
 ///
 /// An introducer has proved that it receives at its address, which makes inventing introducers slow. There are 256
-/// counters; introducers that share a counter share its limit.
+/// counters; introducers that share a counter share its limit. Members that have failed or left count separately, so that the
+/// tombstones in a table do not keep out its live members.
 pub(crate) struct IntroductionLimit {
     since: Instant,
-    counts: BTreeMap<u8, u32>,
+    counts: BTreeMap<(u8, bool), u32>,
     /// Secret factor of the hash, so that an attacker cannot choose whose counter it shares.
     factor: u64,
 }
@@ -94,14 +95,14 @@ impl IntroductionLimit {
     }
 
     /// Returns whether this introducer can introduce another member, and counts it if so.
-    pub(crate) fn allows(&mut self, introducer: MemberId, limit: u32, now: Instant) -> bool {
+    pub(crate) fn allows(&mut self, introducer: MemberId, is_live: bool, limit: u32, now: Instant) -> bool {
         if now.since(self.since) >= INTRODUCTION_PERIOD {
             self.since = now;
             self.counts.clear();
         }
         let hash = u64::from_be_bytes(*introducer.as_bytes()).wrapping_mul(self.factor);
         let [counter, ..] = hash.to_be_bytes();
-        let count = self.counts.entry(counter).or_default();
+        let count = self.counts.entry((counter, is_live)).or_default();
         let is_allowed = *count < limit;
         *count += u32::from(is_allowed);
         is_allowed
@@ -200,7 +201,7 @@ mod tests {
         let mut introductions = IntroductionLimit::new(Instant::ZERO, &mut Rng::new([1; 32]));
         let [first, second] = [1, 2].map(|byte| MemberId::from_bytes([byte; 8]));
         let mut introduced =
-            |introducer, now| (0..10).filter(|_| introductions.allows(introducer, 3, now)).count();
+            |introducer, now| (0..10).filter(|_| introductions.allows(introducer, true, 3, now)).count();
         assert_eq!(introduced(first, Instant::ZERO), 3);
         assert_eq!(introduced(second, Instant::ZERO), 3);
         assert_eq!(introduced(first, Instant::ZERO + INTRODUCTION_PERIOD / 2), 0);

@@ -36,6 +36,8 @@ pub(crate) struct Refutation {
     reachability: Reachability,
     /// Number of times that this node was declared dead.
     deaths: u64,
+    /// Set from a claim that this node is dead until its refutation.
+    refutes_death: bool,
     /// Limits how often others can cause this node to raise its epoch.
     raised_epochs: RateLimit<1>,
     /// Limits notifications of owners about registers that do not fit.
@@ -76,6 +78,7 @@ impl Refutation {
             let next = claim.incarnation.next();
             if claim.status.state() == State::Dead && self.next < Some(next) {
                 self.deaths += 1;
+                self.refutes_death = true;
                 self.on_own_death(cx);
             }
             self.schedule(cx, next);
@@ -164,6 +167,10 @@ impl Refutation {
         if let Some(incarnation) = self.next.take() {
             self.refute(cx, cx.table.local().epoch, incarnation);
             cx.health.worsen();
+            // In a short partition, only the other side may have declared failures.
+            if core::mem::take(&mut self.refutes_death) {
+                cx.gossip_leaves_since(cx.now);
+            }
         }
     }
 

@@ -13,9 +13,10 @@
 //! the largest sequence would block the real sender.
 //!
 //! A node that does not know this one would challenge its gossip. So an unknown member receives only a ping, and the
-//! gossip follows with the echo.
+//! gossip follows with the echo. While a cluster gets its first key, a member may send plain frames, and still challenge sealed
+//! ones. It gets no window, so a separate set records that it knows this node.
 
-use alloc::collections::VecDeque;
+use alloc::collections::{BTreeSet, VecDeque};
 use core::time::Duration;
 
 use swim_codec::{
@@ -40,6 +41,8 @@ const PENDING_TIME: Duration = Duration::from_secs(10);
 
 pub(crate) struct ReplayProtection {
     windows: Windows,
+    /// Members of the table that send plain frames, and have a window for the sealed ones of this node.
+    plain_senders: BTreeSet<MemberId>,
     challenger: Challenger,
     /// The latest requests, the oldest first.
     pending: VecDeque<PendingQuery>,
@@ -69,6 +72,7 @@ impl ReplayProtection {
     pub(crate) fn new(max_members: u32, rng: &mut Rng) -> Self {
         Self {
             windows: Windows::new(window_count(max_members)),
+            plain_senders: BTreeSet::new(),
             challenger: Challenger::new(rng.secret()),
             pending: VecDeque::new(),
             responses: VecDeque::new(),
@@ -79,6 +83,14 @@ impl ReplayProtection {
     /// Makes room for more members. Known senders are kept.
     pub(crate) fn make_room(&mut self, max_members: u32) {
         self.windows.make_room(window_count(max_members));
+    }
+
+    /// Removes the state about a member that the table has dropped. Its frames are challenged again.
+    pub(crate) fn forget(&mut self, member: MemberId) {
+        // The other lists keep only their latest entries.
+        let Self { windows, plain_senders, pending: _, responses: _, challenger: _, corrections: _ } = self;
+        windows.forget(member);
+        plain_senders.remove(&member);
     }
 
     /// Returns a ping, and records it as pending.
@@ -145,7 +157,7 @@ impl ReplayProtection {
         if cx.keyring.requires_identity() {
             return cx.keyring.is_mutual(member);
         }
-        !cx.keyring.seals() || self.windows.knows(member)
+        !cx.keyring.seals() || self.windows.knows(member) || self.plain_senders.contains(&member)
     }
 
     /// Returns whether a frame starts with the response to a request of this node.
@@ -175,7 +187,25 @@ impl ReplayProtection {
     /// Decides whether to accept a frame of `len` bytes. If not, it is counted, and its sender may be challenged.
     #[inline]
     pub(crate) fn check(&mut self, cx: &mut Context, from: &Addr, frame: &Frame<'_>, len: usize) -> Verdict {
-        if frame.key.is_none() { Verdict::Accept } else { self.check_sealed(cx, from, frame, len) }
+        if frame.key.is_some() {
+            return self.check_sealed(cx, from, frame, len);
+        }
+        // An ack shows that the sender has a window. This node's response to a ping or a challenge starts one.
+        if cx.keyring.seals()
+            && let Some(Ok(Message::Ping(_) | Message::Ack(_) | Message::Challenge(_))) =
+                frame.messages().next()
+        {
+            self.add_plain_sender(cx, frame.header.sender);
+        }
+        Verdict::Accept
+    }
+
+    #[cold]
+    fn add_plain_sender(&mut self, cx: &Context, sender: MemberId) {
+        // Anyone can forge plain frames, so the table bounds the set.
+        if cx.table.find_id(sender).is_some() {
+            self.plain_senders.insert(sender);
+        }
     }
 
     /// Records an accepted frame with an ack, a nack or a challenge, so that a recording of it proves nothing.
@@ -306,6 +336,9 @@ impl ReplayProtection {
 
     /// Records a frame on a stream, whose handshake has proved that the sender sends now.
     pub(crate) fn record_stream_frame(&mut self, cx: &mut Context, frame: &Frame<'_>) {
+        if frame.key.is_none() && cx.keyring.seals() {
+            self.add_plain_sender(cx, frame.header.sender);
+        }
         if frame.key.is_some()
             && self.windows.record(&frame.header) == Freshness::Stranger
             && !is_later_epoch_elsewhere(cx, &frame.header, None)

@@ -20,6 +20,8 @@ pub(crate) enum Timer {
     Join,
     /// Tries the next seeds, because the previous ones did not respond in time.
     Seed,
+    /// Takes the next step of a search for the cluster.
+    Search,
     /// Ends a leaving node.
     Leave,
     /// Reconnects to lost members.
@@ -46,7 +48,7 @@ pub(crate) enum Timer {
 
 /// Number of timers that exist once.
 const SINGLES: usize = FIRST_RELAY as usize;
-const FIRST_RELAY: u32 = 11;
+const FIRST_RELAY: u32 = 12;
 const FIRST_STREAM: u32 = FIRST_RELAY + 256;
 const FIRST_CONFLICT: u32 = FIRST_STREAM + 256;
 const FIRST_EXIT: u32 = FIRST_CONFLICT + 256;
@@ -68,6 +70,7 @@ impl Timer {
             Self::LostAddresses => 8,
             Self::Handoff => 9,
             Self::EarlyGossip => 10,
+            Self::Search => 11,
             Self::Relay(slot) => FIRST_RELAY + u32::from(slot),
             Self::Stream(slot) => FIRST_STREAM + u32::from(slot),
             Self::Conflict(slot) => FIRST_CONFLICT + u32::from(slot),
@@ -91,6 +94,7 @@ impl Timer {
             8 => Self::LostAddresses,
             9 => Self::Handoff,
             10 => Self::EarlyGossip,
+            11 => Self::Search,
             FIRST_RELAY..FIRST_STREAM => Self::Relay((number - FIRST_RELAY) as u8),
             FIRST_STREAM..FIRST_CONFLICT => Self::Stream((number - FIRST_STREAM) as u8),
             FIRST_CONFLICT..FIRST_EXIT => Self::Conflict((number - FIRST_CONFLICT) as u8),
@@ -346,6 +350,7 @@ mod tests {
             Timer::Refute,
             Timer::LostAddresses,
             Timer::EarlyGossip,
+            Timer::Search,
             Timer::Relay(0),
             Timer::Relay(255),
             Timer::Stream(0),

@@ -6,6 +6,7 @@ mod fs;
 mod handlers;
 mod handles;
 mod host;
+mod joins;
 mod net;
 mod programs;
 mod schemas;

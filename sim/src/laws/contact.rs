@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use swim_core::{Contact, Epoch, JoinStatus, Member, Name, Node, State};
+use swim_core::{Contact, Epoch, Instant, JoinStatus, Member, Name, Node, Record, Snapshot, State};
 
 use super::HasNode;
 use super::step::{Input, NodeStep};
@@ -27,14 +27,23 @@ pub(super) struct KnownMembers {
     /// Those that it has forgotten since a member last answered a probe.
     forgotten: BTreeMap<Name, Epoch>,
     time_in_contact: Duration,
+    /// Those that were silent before the node restarted with its snapshot, and that it has not met since.
+    restored: BTreeMap<Name, Epoch>,
+    /// End of the `tombstone` period of these.
+    restored_until: Instant,
 }
 
 impl KnownMembers {
     pub(super) fn update(&mut self, node: &Node, input: Input, changes: &[Change]) {
         if input == Input::Start {
-            *self = Self::default();
+            let restored_until = node.now() + node.config().tombstone;
+            *self = Self { restored: silent_in_snapshot(node), restored_until, ..Self::default() };
+        }
+        if node.now() >= self.restored_until {
+            self.restored.clear();
         }
         for Change { subject, before, .. } in changes {
+            self.restored.remove(subject);
             let was_unaccounted = self.unaccounted.remove(subject);
             if let Some(member) = node.member(subject.as_str()) {
                 self.forgotten.remove(subject);
@@ -50,7 +59,12 @@ impl KnownMembers {
         if input == Input::Command {
             // An operator may have dismissed a member, which changes no row.
             self.unaccounted.retain(|name| node.member(name.as_str()).is_some_and(|it| !it.is_dismissed()));
-            self.forgotten.retain(|name, _| node.missing().any(|member| member.name() == name));
+            let is_missing = |name: &Name| node.missing().any(|member| member.name() == name);
+            self.forgotten.retain(|name, _| is_missing(name));
+            // Only a node without live members lists these.
+            if node.members().len() == 1 {
+                self.restored.retain(|name, _| is_missing(name));
+            }
         }
         if self.time_in_contact != node.time_in_contact() {
             self.time_in_contact = node.time_in_contact();
@@ -79,9 +93,30 @@ impl KnownMembers {
     fn has_known(&self, node: &Node, run: &Member<'_>) -> bool {
         match node.member(run.name().as_str()) {
             Some(known) => known.epoch() == run.epoch() && !is_seen_gone(node, &known),
-            None => self.forgotten.get(run.name()) == Some(&run.epoch()) && !node.is_banned(run.name().id()),
+            None if node.is_banned(run.name().id()) => false,
+            // The node may have heard of its leave, which adds no member.
+            None if self.restored.get(run.name()) == Some(&run.epoch()) => run.state() != State::Left,
+            None => self.forgotten.get(run.name()) == Some(&run.epoch()),
         }
     }
+}
+
+/// Returns the members that had failed and may still run, of a node that has just started.
+fn silent_in_snapshot(node: &Node) -> BTreeMap<Name, Epoch> {
+    let silent: Vec<_> = node.missing().filter(|member| !member.was_live()).collect();
+    if silent.is_empty() {
+        return BTreeMap::new();
+    }
+    let snapshot = node.snapshot();
+    let mut epochs = BTreeMap::new();
+    for record in Snapshot::open(&snapshot).expect("just taken").records() {
+        if let Record::Claim(claim) = record
+            && let Some(member) = silent.iter().find(|member| member.name().as_str() == claim.name)
+        {
+            epochs.insert(member.name().clone(), claim.epoch);
+        }
+    }
+    epochs
 }
 
 /// S5 and S21 compare each leave and each exit with the truth, and know the faults that can imitate one.

@@ -139,6 +139,11 @@ pub(super) fn updates_are_gossiped_a_bounded_number_of_times(
 ) -> Result<(), String> {
     for change in step.changes {
         sent_claims.swap_remove(&change.subject);
+        // Leaves are gossiped again after a partition: when a failed member returns, or the node refutes its own failure.
+        let was_dead = change.before.as_ref().is_none_or(|row| row.state == State::Dead);
+        if change.subject == *step.observer || was_dead && change.after.as_ref().is_some_and(Row::is_live) {
+            sent_claims.retain(|_, sent| sent.status != Status::Left);
+        }
     }
     // In a batch, gossip cannot be told from responses.
     if step.is_batched {

@@ -32,13 +32,13 @@
 //! | S20 | A frame for another member does not count as one of another cluster or key. |
 //! | S21 | A node reports that a process has exited only if it has. Firewalls and proxies that imitate an exit suspend this law until the cluster has recovered. |
 //! | S22 | A node gossips at most twice as often as its interval says, plus a burst, whatever its peers or its application do. |
-//! | S23 | A node does not believe that it is the first or the last member while one that it has known still runs, unless an operator has said so. |
+//! | S23 | A node does not believe that it is the first or the last member while one that it has known still runs, unless an operator has said so. That includes the silent members of its snapshot. |
 //! | S-BYZ | An attacker with the cluster key cannot make a member that responds appear left or moved. |
 //! | B1, B2 | The members in a table, and the registers of a member, stay within their limits. |
 //! | B3, B7 | The work under way is bounded, and none is left in a quiet cluster. |
 //! | B5 | A stream has a bounded lifetime. |
 //! | B8, B9 | Counters only increase, and the events that wait for the application are bounded. |
-//! | B10 | An unverified address is sent no more bytes than it has sent. |
+//! | B10 | An unverified address is sent no more bytes than it has sent, apart from the longer tag of a sealed response to a plain frame. |
 //! | B11 | One input causes a bounded number of outputs. |
 //! | B12 | Each member is probed within a bounded number of probes (SWIM §4.3). |
 //! | L1, L6 | Every node learns of a crash, and of a leave. |
@@ -366,7 +366,7 @@ impl<M: HasNode> Checker<M> for Judge {
             events: step.events,
             version: node.version(),
             takes_events: step.listening,
-            received_len: received_bytes.map(<[u8]>::len),
+            received_len: received_bytes.map(|bytes| wire::len_under(node.keyring(), bytes)),
             received: received.as_deref(),
             is_misdirected: received_bytes
                 .and_then(Header::claimed_destination)

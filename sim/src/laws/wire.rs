@@ -5,8 +5,8 @@ use std::hash::Hasher as _;
 
 use siphasher::sip::SipHasher13;
 use swim_codec::{
-    ChannelMessage, ChannelMessages, ClusterId, Cookie, Keyring, LinkMessages, MemberId, Message, Nonce,
-    STREAM_PREFIX_LEN, Status, StreamDecoder, WatchMessages, limits,
+    ChannelMessage, ChannelMessages, ClusterId, Cookie, Keyring, LinkMessages, MemberId, Message, Mode,
+    Nonce, STREAM_PREFIX_LEN, Status, StreamDecoder, WatchMessages, limits,
 };
 use swim_core::{Addr, Epoch, Name, StreamId};
 
@@ -69,6 +69,17 @@ pub(super) fn read(keyring: &mut Keyring, cluster: ClusterId, bytes: &[u8]) -> O
         messages.extend(WatchMessages::new(frame.body).filter_map(Result::ok).map(|_| WireMessage::Watch));
     }
     Some(messages)
+}
+
+/// Returns the length of a received frame, with the longer tag of this keyring if the frame is plain. A node that gets its first
+/// key seals its response to such a frame.
+pub(super) fn len_under(keyring: &Keyring, frame: &[u8]) -> usize {
+    // The seal is in the low bits of the third byte.
+    let is_plain = frame.get(2).is_some_and(|byte| byte % 16 == 0);
+    let accepts_plain = matches!(keyring.mode(), Some(Mode::AcceptPlain { .. }));
+    let longer_by =
+        if is_plain && accepts_plain { keyring.overhead() - Keyring::plain().overhead() } else { 0 };
+    frame.len() + longer_by
 }
 
 /// Decodes one write to a stream, which has to be a frame behind its length.

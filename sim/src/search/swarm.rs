@@ -257,7 +257,8 @@ fn draw_tombstone(seed: u64, forgets_soon: bool) -> Option<String> {
 fn introduce_key(draws: &mut FaultDraws<'_>, rng: &mut Rng, chaos_ms: u64) {
     let mut order: Vec<_> = (0..draws.nodes).map(NodeId).collect();
     rng.shuffle(&mut order);
-    let all = ["accept-plain", "strict"].into_iter().flat_map(|mode| order.iter().map(move |node| (node, mode)));
+    let all =
+        ["accept-plain", "strict"].into_iter().flat_map(|mode| order.iter().map(move |node| (node, mode)));
     let steps = rng.number(1..=2 * u64::from(draws.nodes));
     for (step, (node, mode)) in (0..steps).zip(all) {
         draws.add_line(chaos_ms * step / steps, format!("keys {node} {mode}"));

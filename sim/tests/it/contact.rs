@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use sim::{NodeId, Nodes, Rng, Seed};
 use swim_codec::{Claim, Record, Snapshot, SnapshotWriter, Status};
-use swim_core::{Config, Contact, MemberId, MissingMember, Name, Node};
+use swim_core::{Config, Contact, MemberId, Membership as _, MissingMember, Name, Node};
 
 const SECOND: Duration = Duration::from_secs(1);
 const OBSERVER: NodeId = NodeId(0);
@@ -190,4 +190,85 @@ fn a_failed_member_in_the_snapshot_of_an_earlier_release_is_not_missing() {
     nodes.recover(OBSERVER, &earlier);
     nodes.run_for(SECOND * 20);
     assert_eq!(observer(&nodes).contact(), Contact::First);
+}
+
+/// Returns three members of which the second is cut off, after the observer has restarted with its state.
+fn restarted_beside_a_silent_member(seed: u64, has_seen_the_failure: bool, has_seeds: bool) -> Nodes {
+    let mut nodes = Nodes::new(seed).judged().start(3);
+    nodes.run_for(SECOND * 5);
+    nodes.network.isolate(NodeId(1));
+    if has_seen_the_failure {
+        nodes.run_for(SECOND * 40);
+    }
+    let saved = nodes.crash(OBSERVER).unwrap().snapshot();
+    if !has_seen_the_failure {
+        nodes.run_for(SECOND * 60);
+    }
+    nodes.recover(OBSERVER, &saved);
+    if has_seeds {
+        let seeds = [nodes.machines().addr(NodeId(2)).clone()];
+        nodes.with(OBSERVER, |node, now| node.join(now, &seeds));
+    }
+    nodes.run_for(SECOND * 20);
+    assert_eq!((observer(&nodes).contact(), observer(&nodes).missing().count()), (Contact::InContact, 0));
+    nodes
+}
+
+#[test]
+fn a_restored_node_is_cut_off_once_only_a_silent_member_of_its_snapshot_is_left() {
+    for (seed, restarts) in crate::seeds(10).flat_map(|seed| [(seed, 1), (seed, 2)]) {
+        for (has_seen_the_failure, has_seeds) in [(true, true), (true, false), (false, true), (false, false)]
+        {
+            println!("seed {seed}, {restarts} restarts, seen: {has_seen_the_failure}, seeds: {has_seeds}");
+            let mut nodes = restarted_beside_a_silent_member(seed, has_seen_the_failure, has_seeds);
+            if restarts == 2 {
+                let saved = observer(&nodes).snapshot();
+                nodes.recover(OBSERVER, &saved);
+                nodes.run_for(SECOND * 10);
+            }
+            nodes.with(NodeId(2), Node::leave);
+            nodes.run_for(SECOND * 5);
+            assert_eq!((nodes.explain(), observer(&nodes).contact()), (None, Contact::CutOff));
+            nodes.with(OBSERVER, |node, now| node.set_state(now, "mode", b"new").unwrap());
+            nodes.with(OBSERVER, Node::leave);
+            assert!(observer(&nodes).leave_warning().is_some());
+        }
+    }
+}
+
+#[test]
+fn a_restored_node_is_the_last_one_after_the_silent_member_has_left_or_was_dismissed() {
+    for is_dismissed in [true, false] {
+        let mut nodes = restarted_beside_a_silent_member(1, true, false);
+        if is_dismissed {
+            nodes.vanish(NodeId(1));
+            nodes.with(OBSERVER, |node, now| node.dismiss(now, id(NodeId(1))));
+        } else {
+            nodes.network.repair();
+            nodes.until_agreed(SECOND * 60).unwrap();
+            nodes.with(NodeId(1), Node::leave);
+        }
+        nodes.with(NodeId(2), Node::leave);
+        nodes.run_for(SECOND * 5);
+        assert_eq!((nodes.explain(), observer(&nodes).contact()), (None, Contact::Last), "{is_dismissed}");
+    }
+}
+
+#[test]
+fn a_dismissal_lasts_only_if_the_member_does_not_respond_afterwards() {
+    for (seed, is_running) in crate::seeds(20).flat_map(|seed| [(seed, true), (seed, false)]) {
+        let mut nodes = Nodes::new(seed).start(2);
+        nodes.run_for(SECOND * 10);
+        // This one is still on its way at the dismissal.
+        nodes.with(NodeId(1), |node, now| node.set(now, "last", b"value").unwrap());
+        nodes.run_for(SECOND / 5_000);
+        nodes.with(OBSERVER, |node, now| node.dismiss(now, id(NodeId(1))));
+        if is_running {
+            nodes.run_for(SECOND * 20);
+        }
+        nodes.vanish(NodeId(1));
+        nodes.run_for(SECOND * 60);
+        let expected = if is_running { Contact::CutOff } else { Contact::Last };
+        assert_eq!(observer(&nodes).contact(), expected, "seed {seed}");
+    }
 }

@@ -14,10 +14,13 @@
 //! * **A write wins over older ones that its writer had not seen**, whatever the clocks say. Records carry their age. While
 //!   a write is unconfirmed, its writer gives it a new stamp whenever an older record outranks it. Confirmed writes keep
 //!   their stamps: a host that was suspended underestimates ages, and would bring back old values.
+//! * **A confirmed write outlives its holder.** A member that announces its leave confirms nothing, and hands on the recent
+//!   records that it has (see [`custody`]).
 //! * **Equal at rest.** Pings carry a checksum of all records (see [`repair`]).
 //! * **A removal is a write.** Its tombstone is kept for [`tombstone`](crate::Config::tombstone).
 //! * **Members without records** read and write registers instead (see [`mirror`]).
 
+mod custody;
 mod repair;
 mod stamp;
 
@@ -41,6 +44,7 @@ use crate::stats::DropReason;
 use crate::timers::Timer;
 use crate::transport::exchange::Purpose;
 
+use self::custody::Custody;
 use self::repair::Repair;
 
 #[derive(Default)]
@@ -56,6 +60,15 @@ pub(crate) struct Channels {
     /// A member whose tombstone may be a removal, until it is asked whether it has records.
     doubted: Option<MemberId>,
     repair: Repair,
+    custody: Custody,
+}
+
+/// Whether the sender of a record, checksum or response keeps what it has.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Standing {
+    Stays,
+    /// It announces its leave, so its copy confirms no write.
+    Leaves,
 }
 
 /// How the register of a channel has arrived.
@@ -130,9 +143,10 @@ impl Channels {
     }
 
     /// Decides between an unconfirmed own write and a received record of this age.
-    fn on_rival(&mut self, cx: &mut Context, rival: &Record, age: Duration) {
+    fn on_rival(&mut self, cx: &mut Context, rival: &Record, age: Duration, sender: Standing) {
         let Some(own) = self.unconfirmed.get(&rival.channel) else { return };
-        if rival.rank() < own.record.rank() {
+        if rival.rank() < own.record.rank() || rival.rank() == own.record.rank() && sender == Standing::Leaves
+        {
             return;
         }
         if rival.rank() > own.record.rank() && age > own.record.age.get(cx.now) {
@@ -150,6 +164,10 @@ impl Channels {
             cx.channels.find(&own.record.channel).is_some_and(|known| known.rank() != own.record.rank())
         };
         self.unconfirmed.retain(|_, own| is_displaced(own));
+        // Not before the leave: the member may leave before this node does.
+        if cx.is_leaving() {
+            self.end_custody();
+        }
     }
 }
 
@@ -195,12 +213,17 @@ impl Channels {
         &mut self,
         cx: &mut Context,
         member: MemberId,
+        sender: Standing,
         writes: u64,
         has_records: bool,
     ) {
         let has_arrived =
             |own: &OwnWrite| own.number <= writes && (has_records || mirror::exists(cx, &own.record));
-        self.unconfirmed.retain(|_, own| !has_arrived(own));
+        match sender {
+            Standing::Stays => self.unconfirmed.retain(|_, own| !has_arrived(own)),
+            // The pause lets this node verify the leave, so that it tries another member.
+            Standing::Leaves => cx.bring_forward(Timer::Handoff, cx.config.gossip_interval / 4),
+        }
         if !has_records {
             self.apply_removals(cx, member);
         }
@@ -209,7 +232,13 @@ impl Channels {
 
 /// Records of others.
 impl Channels {
-    pub(crate) fn on_record(&mut self, cx: &mut Context, record: &ChannelRecord<'_>, relay: Relay) {
+    pub(crate) fn on_record(
+        &mut self,
+        cx: &mut Context,
+        record: &ChannelRecord<'_>,
+        relay: Relay,
+        sender: Standing,
+    ) {
         if !stamp::is_plausible(date(cx), record.stamp) {
             return cx.stats.drop(DropReason::ImplausibleStamp);
         }
@@ -225,7 +254,7 @@ impl Channels {
         }
         mirror::recognize_by_record(cx, &record);
         self.adopt(cx, record.clone(), relay);
-        self.on_rival(cx, &record, age);
+        self.on_rival(cx, &record, age, sender);
     }
 
     /// Handles a register of a member that may be a write to a channel.
@@ -275,13 +304,15 @@ impl Channels {
             self.unconfirmed.remove(&record.channel);
         } else if carrier == Carrier::SeedWithoutRecords {
             // A register has no age. The seed had it before this node joined, so it counts as older than any own write.
-            self.on_rival(cx, record, Duration::MAX);
+            self.on_rival(cx, record, Duration::MAX, Standing::Stays);
         }
     }
 
     fn adopt(&mut self, cx: &mut Context, record: Record, relay: Relay) -> Merge {
         let stamp = record.stamp;
         let urgency = if record.writer == cx.table.local().name { Urgency::OwnWrite } else { Urgency::News };
+        let channel = record.channel.clone();
+        let spread_for = if relay == Relay::Forward { Duration::ZERO } else { record.age.get(cx.now) };
         let merged = cx.channels.merge(record);
         match merged {
             Merge::Adopted(index) => {
@@ -289,6 +320,7 @@ impl Channels {
                 cx.stamp = cx.stamp.max(stamp);
                 self.changed_at = Some(cx.now);
                 cx.channels.record_write(index, cx.now);
+                self.custody.hold(cx, channel, spread_for);
                 if relay == Relay::Forward {
                     gossip(cx, index, urgency);
                 }
@@ -299,8 +331,9 @@ impl Channels {
         merged
     }
 
-    /// Forgets the channels that were removed long ago.
+    /// Forgets the channels that were removed long ago, and the custody of old records.
     pub(crate) fn forget_tombstones(&mut self, cx: &mut Context) {
+        self.custody.expire(cx);
         let expired = cx.channels.removed_before(cx.config.tombstone, cx.now);
         if expired.is_empty() {
             return;

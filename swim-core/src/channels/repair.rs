@@ -12,7 +12,7 @@
 
 use swim_codec::{Digest, MemberId};
 
-use super::{Channels, gossip_time};
+use super::{Channels, Standing, gossip_time};
 use crate::context::Context;
 use crate::limits::RateLimit;
 use crate::machine::Instant;
@@ -62,12 +62,19 @@ impl Channels {
         &mut self,
         cx: &mut Context,
         from: MemberId,
+        sender: Standing,
         theirs: u64,
         came_by_stream: bool,
     ) {
         if theirs == cx.channels.checksum() {
             self.repair.last_request = None;
-            return self.on_agreement(cx);
+            if sender == Standing::Stays {
+                self.on_agreement(cx);
+            }
+            return;
+        }
+        if cx.is_leaving() && sender == Standing::Stays {
+            return self.hand_on(cx, Some(from));
         }
         let fruitless = match self.repair.last_request {
             Some((at, version)) if version == cx.channels.version() => {

@@ -92,7 +92,8 @@ impl Detector {
     ) {
         let Some(row) = cx.table.row(index) else { return };
         let before = Before { was_live: row.is_live(), precedence: row.precedence(), addr: row.addr() };
-        let was_announced = row.announced;
+        let (id, was_announced, since) = (row.id, row.announced, row.since);
+        let (epoch, state) = (belief.epoch, belief.status.state());
         let has_restarted = belief.epoch > row.epoch;
         if before.was_live && !has_restarted && belief.status.state() == State::Dead {
             self.report_exit(cx, index);
@@ -102,16 +103,20 @@ impl Detector {
         if before.was_live {
             record_departure(cx, index);
         }
+        if !was_announced && state == State::Left {
+            cx.contact.on_earlier_leave(id, epoch);
+        }
+        if before.precedence.state == State::Dead && state <= State::Suspect && !has_restarted {
+            cx.gossip_leaves_since(since);
+        }
         self.record_false_alarm(cx, index, &before);
         if has_restarted {
             cx.clear_registers(index);
             // No event reports the restart of a member that had departed, and has departed again.
             cx.store_changes += 1;
-            if let Some(member) = cx.table.get(index).map(|row| row.id) {
-                cx.restarts.record(member, cx.now);
-                // The member has lost the certificate of this node.
-                cx.keyring.set_mutual(member, false);
-            }
+            cx.restarts.record(id, cx.now);
+            // The member has lost the certificate of this node.
+            cx.keyring.set_mutual(id, false);
         }
         self.schedule_member(cx, index);
         cx.announce_change(index, &before);
@@ -145,29 +150,68 @@ impl Detector {
         }
     }
 
-    pub(crate) fn forget_member(&mut self, cx: &mut Context, index: MemberIndex) {
+    /// Handles the end of a member's tombstone.
+    ///
+    /// A node that still suspects the member would add it again, and so restart the suspicion at all others. So after a short
+    /// [`tombstone`](crate::Config::tombstone), the row stays hidden for a while, like that of a member that was never announced.
+    fn expire_tombstone(&mut self, cx: &mut Context, index: MemberIndex) {
         let Some(row) = cx.table.row(index) else { return };
-        if row.announced {
-            cx.events.push(Fact::Forgotten { member: row.name.clone() });
-            if row.state() == State::Dead {
-                cx.lost_addresses.replace_oldest(row.addr());
-            }
+        // Twice, because a node that joins takes over a suspicion, and counts it from the start.
+        let end = row.since + cx.config.longest_suspicion(cx.table.live()).saturating_mul(2);
+        if end <= cx.now {
+            return self.forget_member(cx, index);
         }
-        let absence = Absence::of(&row, &cx.keyring);
-        cx.contact.has_forgotten_failure |= matches!(absence, Some(Absence::Ended | Absence::Silent));
-        if absence == Some(Absence::Silent) {
-            let missing = MissingMember::new(row.name.clone(), &claim_of(&row), false);
-            cx.contact.add_missing(missing, cx.config.max_members);
-        }
-        cx.keyring.forget(row.id);
-        cx.timers.clear(Timer::Member(index));
-        cx.outbox.forget_member(index);
-        self.suspicions.end(index);
-        self.false_alarms.forget(index);
-        cx.gossip.forget_member(index);
-        cx.stop_gossip_of_registers(index);
-        cx.table.remove(index, &mut cx.registers);
+        hide_member(cx, index);
+        cx.timers.set(Timer::Member(index), end);
     }
+
+    /// Removes a member that has failed or left. `node::per_member` lists the state about it.
+    pub(crate) fn forget_member(&mut self, cx: &mut Context, index: MemberIndex) {
+        let Some(id) = cx.table.row(index).map(|row| row.id) else { return };
+        hide_member(cx, index);
+        let Self {
+            suspicions,
+            false_alarms,
+            // Their entries end by themselves.
+            probe: _,
+            order: _,
+            relayed: _,
+            exits: _,
+            recent_exits: _,
+            last_round_trip: _,
+            last_ack: _,
+            successor_ack: _,
+            loss: _,
+            // Nothing about a member.
+            zone_checks: _,
+            position: _,
+            first_round_trips: _,
+        } = self;
+        suspicions.end(index);
+        false_alarms.forget(index);
+        cx.remove_member(index, id);
+    }
+}
+
+/// Ends all that the application and other members can see of a departed member.
+fn hide_member(cx: &mut Context, index: MemberIndex) {
+    let Some(row) = cx.table.row(index) else { return };
+    if row.announced {
+        cx.events.push(Fact::Forgotten { member: row.name.clone() });
+        if row.state() == State::Dead {
+            cx.lost_addresses.replace_oldest(row.addr());
+        }
+    }
+    let absence = Absence::of(&row, &cx.keyring);
+    cx.contact.has_forgotten_failure |= matches!(absence, Some(Absence::Ended | Absence::Silent));
+    if absence == Some(Absence::Silent) {
+        let missing = MissingMember::new(row.name.clone(), &claim_of(&row), false);
+        cx.contact.add_missing(missing, cx.config.max_members);
+    }
+    cx.gossip.forget_member(index);
+    cx.clear_registers(index);
+    cx.table.forget_neighbour(index);
+    cx.table.set_announced(index, false);
 }
 
 /// Adds it to the evidence of the node's contact if a member that was live has departed.

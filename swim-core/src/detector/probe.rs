@@ -313,11 +313,12 @@ impl Detector {
         if self.is_first_successor(cx, id) {
             self.successor_ack = Some((id, cx.now));
         }
-        cx.contact.on_probe_answered(cx.now, cx.config.probe_interval);
+        cx.contact.on_probe_answered(cx.now, cx.config.probe_interval, &cx.table);
         if sender != id {
             // Helpers reach the target, and this node does not. If the target still responds to others, it may have
             // lost the certificate of this node.
             cx.keyring.set_mutual(id, false);
+            cx.revoke_dismissal(id);
             if let Some(detours) = cx.table.get(target).map(|row| row.detours()) {
                 cx.table.set_detours(target, detours.saturating_add(1));
             }
@@ -531,7 +532,7 @@ impl Detector {
 /// row, the application is notified, and not again until a datagram comes through.
 fn on_answered_by_stream_only(cx: &mut Context, probe: &Probe, agrees: bool) -> Option<(MemberIndex, u8)> {
     cx.stream_only_probes = cx.stream_only_probes.saturating_add(1);
-    cx.contact.on_probe_answered(cx.now, cx.config.probe_interval);
+    cx.contact.on_probe_answered(cx.now, cx.config.probe_interval, &cx.table);
     let row = cx.table.get(probe.target).filter(|row| row.id == probe.id && row.is_live())?;
     let (member, is_reported) = (row.peer(), row.datagrams_blocked());
     // Gossip and digests are datagrams, too. Without them, only streams bring the updates of others.

@@ -507,7 +507,7 @@ impl Detector {
                     Some(_) => self.declare(cx, member, Status::Dead { by: cx.id() }),
                 }
             }
-            Some(State::Dead | State::Left) => self.forget_member(cx, member),
+            Some(State::Dead | State::Left) => self.expire_tombstone(cx, member),
             Some(State::Alive) | None => {}
         }
     }

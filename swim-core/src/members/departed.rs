@@ -13,7 +13,7 @@ const RECENT_MAX: usize = 256;
 /// Maximum number of addresses of lost members.
 pub(crate) const ADDRESSES_MAX: usize = 256;
 
-/// Members that failed or left, the latest first. Some may be back or forgotten. If thousands of dead members are
+/// Members that failed or left, the latest first. Some may be back. If thousands of dead members are
 /// remembered, those behind a new partition are among the latest.
 #[derive(Default)]
 pub(crate) struct RecentlyDeparted(VecDeque<MemberIndex>);
@@ -22,6 +22,14 @@ impl RecentlyDeparted {
     pub(crate) fn push(&mut self, member: MemberIndex) {
         self.0.truncate(RECENT_MAX - 1);
         self.0.push_front(member);
+    }
+
+    pub(crate) fn remove(&mut self, member: MemberIndex) {
+        self.0.retain(|&recent| recent != member);
+    }
+
+    pub(crate) fn iter(&self) -> impl Iterator<Item = MemberIndex> {
+        self.0.iter().copied()
     }
 
     /// Returns one of the latest 1, 2, 4 … 256 members, with equal probability for each of these ranges. So the latest

@@ -3,7 +3,7 @@
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 
-use swim_codec::{Addr, Claim, Name, Register};
+use swim_codec::{Addr, Claim, MemberId, Name, Register};
 
 use crate::members::row::{Belief, belief_of};
 
@@ -11,12 +11,24 @@ use crate::members::row::{Belief, belief_of};
 #[derive(Clone)]
 pub struct MissingMember {
     name: Name,
+    id: MemberId,
     belief: Belief,
     /// Key, stamp and value.
     registers: Vec<(Box<str>, u64, Box<[u8]>)>,
     was_live: bool,
-    /// Set if only an earlier run of this node has met it.
-    pub(crate) is_restored: bool,
+    pub(crate) cause: Cause,
+}
+
+/// Why a member is missing.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Cause {
+    /// It was silent until its tombstone expired.
+    Expired,
+    /// It is in the snapshot, and no member has answered a probe since the restart.
+    Restored,
+    /// It is in the snapshot, and has failed before the restart or according to the cluster. It counts like the tombstone that the
+    /// node would have without its restart, and is listed only while no other member is live.
+    Silent,
 }
 
 impl MissingMember {
@@ -45,7 +57,18 @@ impl MissingMember {
     }
 
     pub(crate) fn new(name: Name, claim: &Claim<'_>, was_live: bool) -> Self {
-        Self { name, belief: belief_of(claim), registers: Vec::new(), was_live, is_restored: false }
+        Self {
+            id: name.id(),
+            name,
+            belief: belief_of(claim),
+            registers: Vec::new(),
+            was_live,
+            cause: Cause::Expired,
+        }
+    }
+
+    pub(crate) fn id(&self) -> MemberId {
+        self.id
     }
 
     pub(crate) fn add_register(&mut self, register: &Register<'_>) {

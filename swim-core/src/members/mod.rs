@@ -141,6 +141,11 @@ impl Table {
         known.is_some_and(|row| row.addr_ref() == addr.as_ref())
     }
 
+    /// Returns whether a member has failed, even if it was never announced.
+    pub(crate) fn is_dead(&self, id: MemberId) -> bool {
+        self.find_id(id).and_then(|index| self.get(index)).is_some_and(|row| row.state() == State::Dead)
+    }
+
     /// Live members other than this node, in the order in which they are probed.
     pub(crate) fn others(&self) -> &Zones {
         &self.others
@@ -273,10 +278,10 @@ impl Table {
         self.change(index, |row, extras| row.set_status(status, extras));
     }
 
-    /// Records that the application was notified of a member.
-    pub(crate) fn set_announced(&mut self, index: MemberIndex) {
+    /// Records whether the application knows of a member.
+    pub(crate) fn set_announced(&mut self, index: MemberIndex, announced: bool) {
         if let Some(row) = self.rows.get_mut(index.subject()) {
-            row.announced = true;
+            row.announced = announced;
         }
     }
 
@@ -292,9 +297,9 @@ impl Table {
         }
     }
 
-    pub(crate) fn dismiss(&mut self, index: MemberIndex) {
+    pub(crate) fn set_dismissed(&mut self, index: MemberIndex, is_dismissed: bool) {
         if let Some(extra) = self.extra_mut(index) {
-            extra.is_dismissed = true;
+            extra.is_dismissed = is_dismissed;
         }
     }
 
@@ -312,6 +317,10 @@ impl Table {
     pub(crate) fn neighbour_mut(&mut self, index: MemberIndex) -> Option<&mut Option<Neighbour>> {
         self.rows.get(index.subject())?;
         Some(self.neighbours.get_or_insert(index.subject(), None))
+    }
+
+    pub(crate) fn forget_neighbour(&mut self, index: MemberIndex) {
+        self.neighbours.remove(index.subject());
     }
 
     /// Changes the registers of a member, and updates the fingerprint.
@@ -378,6 +387,8 @@ impl Table {
         };
         let id = row.id;
         self.delist(index);
+        self.recently_failed.remove(index);
+        self.recently_left.remove(index);
         self.clear_registers(index, registers);
         self.buckets.remove(index, id_in(&self.rows));
         let sum = row_sum(&self.sum_key, row_at(&self.rows, index), &self.extras);

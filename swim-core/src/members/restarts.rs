@@ -15,11 +15,15 @@ pub(crate) struct Restarts(VecDeque<(MemberId, Instant)>);
 
 impl Restarts {
     pub(crate) fn record(&mut self, member: MemberId, now: Instant) {
-        self.0.retain(|&(other, _)| other != member);
+        self.forget(member);
         if self.0.len() == KEPT_MAX {
             self.0.pop_front();
         }
         self.0.push_back((member, now));
+    }
+
+    pub(crate) fn forget(&mut self, member: MemberId) {
+        self.0.retain(|&(other, _)| other != member);
     }
 
     pub(crate) fn time_of(&self, member: MemberId) -> Option<Instant> {

@@ -35,6 +35,7 @@ pub(crate) struct Row {
     state: State,
     /// Set once the application was notified of the member. One that had failed or left before this node learned of it
     /// is kept to reject old claims, but neither reported nor gossiped. Otherwise tombstones would circulate forever.
+    /// The same holds for a while after a short tombstone.
     pub(crate) announced: bool,
 }
 

@@ -4,9 +4,9 @@
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use swim_codec::{Buckets, ChannelMessage, ChannelMessages, Frame, Name, Register};
+use swim_codec::{Buckets, ChannelMessage, ChannelMessages, Frame, MemberId, Message, Name, Register, State};
 
-use crate::channels::Carrier;
+use crate::channels::{Carrier, Standing};
 use crate::earlier::mirror::{is_from_register, publish_clock, recognize_by_register};
 use crate::gossip::Relay;
 use crate::machine::Instant;
@@ -75,6 +75,8 @@ impl Node {
     pub fn state(&self, slot: &str) -> Option<(Member<'_>, &[u8])> {
         let Channel { writer, value, .. } = self.channel(slot)?;
         let row = self.cx.table.find(writer.as_str()).and_then(|index| self.cx.table.get(index));
+        // The table may keep a hidden row after the tombstone.
+        let row = row.filter(|row| row.announced || self.cx.now.since(row.since) < self.cx.config.tombstone);
         let row = row.or_else(|| self.cx.channels.forgotten_writer(slot))?;
         Some((Member::new(row, &self.cx.registers), value))
     }
@@ -164,9 +166,13 @@ impl Node {
     #[inline]
     pub(super) fn on_channel_records(&mut self, frame: &Frame<'_>, relay: Relay) -> bool {
         let mut has_others = false;
+        let mut standing = None;
         for message in ChannelMessages::new(frame.body) {
             match message {
-                Ok(ChannelMessage::Record(record)) => self.channels.on_record(&mut self.cx, &record, relay),
+                Ok(ChannelMessage::Record(record)) => {
+                    let sender = *standing.get_or_insert_with(|| self.standing_of_sender(frame));
+                    self.channels.on_record(&mut self.cx, &record, relay, sender);
+                }
                 Ok(_) => has_others = true,
                 // If the frame itself is cut short, its other messages count that.
                 Err(_) if frame.messages().any(|message| message.is_err()) => {}
@@ -178,15 +184,48 @@ impl Node {
 
     /// Handles the first message of a datagram that compares channels. A correct node sends at most one.
     pub(super) fn on_channel_datagram(&mut self, frame: &Frame<'_>) {
+        let standing = self.standing_of_sender(frame);
         let (cx, sender) = (&mut self.cx, frame.header.sender);
         match comparison_in(frame) {
-            Some(ChannelMessage::Checksum(sum)) => self.channels.on_checksum(cx, sender, sum, false),
+            Some(ChannelMessage::Checksum(sum)) => {
+                self.channels.on_checksum(cx, sender, standing, sum, false);
+            }
             Some(ChannelMessage::Digest(digest)) => {
                 self.channels.on_digest(cx, sender, &digest);
             }
             Some(ChannelMessage::More) => self.channels.on_more(cx, sender),
             _ => {}
         }
+    }
+
+    /// Returns whether a member leaves. That need not be verified: a false claim only makes a writer ask another member.
+    pub(super) fn standing_of(&self, member: MemberId) -> Standing {
+        let Some(index) = self.cx.table.find_id(member) else { return Standing::Stays };
+        let has_left = self.cx.table.get(index).is_some_and(|row| row.state() == State::Left);
+        if has_left || self.verify.unconfirmed_leave(&self.cx, index).is_some() {
+            Standing::Leaves
+        } else {
+            Standing::Stays
+        }
+    }
+
+    /// Like [`standing_of`](Self::standing_of), with the claims of a frame that are not merged yet.
+    fn standing_of_sender(&self, frame: &Frame<'_>) -> Standing {
+        // Nothing depends on it then, which is the usual case.
+        if self.channels.count_unconfirmed() == 0 && !self.cx.is_leaving() {
+            return Standing::Stays;
+        }
+        let sender = frame.header.sender;
+        for message in frame.messages() {
+            if let Ok(Message::Claim(claim)) = message
+                && claim.status.state() == State::Left
+                && claim.epoch == frame.header.epoch
+                && Name::new(claim.name).is_ok_and(|name| name.id() == sender)
+            {
+                return Standing::Leaves;
+            }
+        }
+        self.standing_of(sender)
     }
 
     /// Handles the message of a stream that compares channels.
@@ -215,8 +254,9 @@ impl Node {
                 writing.about_channels = Some(AboutChannels::Digest);
                 writing.channels = self.channels.unconfirmed_records(&self.cx);
             }
+            Purpose::HandOn { .. } => writing.channels = self.channels.records_in_custody(&self.cx),
             // The seed skips what a snapshot has, or an earlier attempt has received.
-            Purpose::Join { .. } if !self.cx.channels.is_empty() => {
+            Purpose::Join { .. } | Purpose::Restore if !self.cx.channels.is_empty() => {
                 writing.about_channels = Some(AboutChannels::Digest);
             }
             _ => {}

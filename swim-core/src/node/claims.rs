@@ -47,7 +47,11 @@ impl Node {
                     && row.id == sender
                     && row.state() == State::Left
                     && row.epoch == claim.epoch;
-                is_refuted || is_known_leave
+                // The sender has missed the leave, probably behind a partition.
+                let is_missed_leave = claim.status.state() == State::Dead
+                    && row.state() == State::Left
+                    && row.precedence() > Precedence::of(claim);
+                is_refuted || is_known_leave || is_missed_leave
             });
         match index {
             MemberIndex::LOCAL => self.on_claim_about_self(sender, claim),
@@ -187,14 +191,17 @@ impl Node {
         }
         // A joining node has requested the table of its seed, which only the size of its own table limits.
         let limit = self.cx.config.newcomers_per_minute;
-        let is_allowed = relay == Relay::Suppress || self.introductions.allows(sender, limit, self.cx.now);
+        let is_live = claim.status.state() <= State::Suspect;
+        let is_allowed =
+            relay == Relay::Suppress || self.introductions.allows(sender, is_live, limit, self.cx.now);
         if !is_allowed {
             return self.cx.stats.drop(DropReason::TooManyNewcomers);
         }
         if !self.detector.make_room(&mut self.cx) {
             return self.cx.stats.drop(DropReason::TableFull);
         }
-        let new_member = (name.id(), name, hash);
+        let id = name.id();
+        let new_member = (id, name, hash);
         let Some(index) = self.cx.table.insert(new_member, belief_of(claim), self.cx.now, &mut self.cx.rng)
         else {
             return self.cx.stats.drop(DropReason::TableFull);
@@ -205,7 +212,10 @@ impl Node {
             Status::Alive => schedule_rounds(&mut self.cx),
             _ => self.detector.schedule_member(&mut self.cx, index),
         }
-        if claim.status.state() <= State::Suspect {
+        if claim.status == Status::Left {
+            self.cx.contact.on_earlier_leave(id, claim.epoch);
+        }
+        if is_live {
             self.cx.announce_arrival(index);
             if relay == Relay::Forward {
                 self.cx.gossip_claim(index);

@@ -77,7 +77,8 @@ impl Node {
     /// Then the node has ended, and [`poll_timeout`](Machine::poll_timeout) returns `None`.
     ///
     /// Before all that, a node with [unconfirmed writes](Self::unconfirmed_channels) to state channels waits for up to
-    /// 5 s until another member has them.
+    /// 5 s until another member has them. Within the leave timeout, it also hands the recent writes of other members on to
+    /// one that stays.
     pub fn leave(&mut self, now: Instant) {
         self.record(now, &JournalInput::Leave);
         self.advance(now);
@@ -90,7 +91,7 @@ impl Node {
     /// Leaves like [`leave`](Self::leave), but waits for this time until another member has its writes to state channels.
     /// It shortens a wait that has begun.
     pub fn leave_within(&mut self, now: Instant, time: Duration) {
-        if self.unconfirmed_channels() == 0 {
+        if self.unconfirmed_channels() == 0 && !self.is_handing_off() && !self.must_find_cluster() {
             return self.leave(now);
         }
         self.record(now, &JournalInput::LeaveWithin(time));
@@ -303,7 +304,8 @@ pub trait Membership: Machine<Event = Event> {
     }
     /// Returns whether the machine leaves, and still waits until its messages and writes have arrived.
     fn is_delivering(&self) -> bool {
-        self.node().is_handing_off()
+        let node = self.node();
+        node.is_handing_off() || node.cx.is_leaving() && node.channels.is_handing_on(&node.cx)
     }
     /// Returns a line that says which messages or writes have not arrived, if the machine has left without them.
     fn leave_warning(&self) -> Option<String> {

@@ -173,10 +173,18 @@ impl Node {
                 let recipient = self.cx.recipient(to)?;
                 let ping = nonce.map(|nonce| self.replay.ping(&mut self.cx, &recipient, nonce, Query::Ping));
                 let key = self.request_key(&recipient);
+                // It spares a leaving member the stream with which it would hand on its records.
+                let checksum = Some(self.cx.channels.checksum())
+                    .filter(|_| belief.status.state() == State::Left && !self.cx.channels.is_empty());
+                let is_running = !self.cx.is_leaving();
                 self.write_datagram(key, recipient, Piggyback::Forbidden, buf, |table, frame| {
                     let Some(row) = table.row(to) else { return false };
                     let claim = claim_about(row.name().as_str(), &belief);
-                    ping.is_none_or(|ping| frame.push(&ping)) && frame.push(&claim)
+                    let fits = ping.is_none_or(|ping| frame.push(&ping)) && frame.push(&claim);
+                    if let Some(sum) = checksum.filter(|_| is_running) {
+                        let _fits = frame.push_channel(&ChannelMessage::Checksum(sum));
+                    }
+                    fits
                 })
             }
             Outgoing::Register { to, register } => {
@@ -289,7 +297,8 @@ impl Node {
         buf: &mut Vec<u8>,
     ) -> Option<Transmit> {
         let ping = self.replay.ping(&mut self.cx, &to, nonce, query);
-        let checksum = if piggyback == Piggyback::Allowed {
+        // The checksum of a leaving node would confirm writes.
+        let checksum = if piggyback == Piggyback::Allowed && !self.cx.is_leaving() {
             self.channels.checksum_for_ping(&mut self.cx)
         } else {
             None
@@ -457,7 +466,7 @@ impl Node {
         Some(transmit)
     }
 
-    /// Writes a datagram to the known address of a member, with only the messages of `write`.
+    /// Writes a datagram to the known address of a member, with the messages of `write` and no gossip.
     fn write_without_gossip(
         &mut self,
         to: MemberIndex,
@@ -466,13 +475,16 @@ impl Node {
     ) -> Option<Transmit> {
         let Recipient { addr, id } = self.cx.recipient(to)?;
         let header = self.cx.headers.next(id.destination())?;
-        let Context { keyring, registers, channels, config, now, .. } = &mut self.cx;
+        let is_leaving = self.cx.is_leaving();
+        let Context { keyring, table, registers, channels, config, now, .. } = &mut self.cx;
         let limit = usize::from(config.datagram_limit);
         let mut frame = if keyring.is_mutual(id) {
             keyring.frame_to(id, &header, limit, buf)
         } else {
             keyring.frame(&header, limit, buf)
         };
+        // Its records would otherwise confirm writes.
+        let _fits = is_leaving && frame.push(&Message::Claim(claim_of(&table.local())));
         write(Contents { registers, channels, now: *now }, &mut frame).then_some(())?;
         frame.seal();
         self.cx.record_datagram_sent(id, buf.len());
@@ -483,6 +495,7 @@ impl Node {
     fn write_stream(&mut self, stream: StreamId, buf: &mut Vec<u8>) -> Option<Transmit> {
         let slot = self.cx.exchanges.find(stream)?;
         let offer = self.watches.offer(&self.cx);
+        let shows_leave = self.cx.is_leaving() && !self.cx.channels.is_empty();
         let Context { keyring, table, registers, channels, exchanges, stats, headers, switches, now, .. } =
             &mut self.cx;
         let exchange = exchanges.get_mut(slot)?;
@@ -515,6 +528,9 @@ impl Node {
                     }
                     None => true,
                 };
+                // Before any record, which would otherwise confirm a write.
+                let _fits = shows_leave && frame.push(&Message::Claim(claim_of(&table.local())));
+                exchange.writing()?.referrals.write(&mut frame);
                 let _fit = bans.iter().all(|ban| frame.push_proof(ban));
             }
             let writing = exchange.writing()?;

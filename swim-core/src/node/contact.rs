@@ -6,7 +6,7 @@ use swim_codec::{MemberId, State};
 
 use crate::contact::{Absence, Contact, Evidence, Join, Peers};
 use crate::machine::Instant;
-use crate::members::missing::MissingMember;
+use crate::members::missing::{Cause, MissingMember};
 use crate::node::Node;
 use crate::sync::join_status::JoinStatus;
 
@@ -64,9 +64,14 @@ impl Node {
     }
 
     /// Returns the members that may be running, and that are neither live nor [departed](Self::departed): those of the snapshot,
-    /// and silent ones whose tombstones have expired. The node drops them as soon as any member answers a probe.
+    /// and silent ones whose tombstones have expired. They are not listed once any member has answered a probe. Those of the snapshot
+    /// that have failed are listed again if no member is live within [`tombstone`](crate::Config::tombstone) after the restart.
     pub fn missing(&self) -> impl Iterator<Item = &MissingMember> {
-        self.cx.contact.missing.iter().filter(|(id, _)| !self.is_banned(**id)).map(|(_, member)| member)
+        self.cx.contact.missing.values().filter(|member| self.is_listed(member))
+    }
+
+    pub(super) fn is_listed(&self, member: &MissingMember) -> bool {
+        (member.cause != Cause::Silent || self.cx.table.others().is_empty()) && !self.is_banned(member.id())
     }
 
     /// Returns a probe interval for each probe that a member has answered. This clock stands still while the node reaches
@@ -78,16 +83,17 @@ impl Node {
     }
 
     /// Records that an operator knows a member to have ended, so that its silence does not keep this node from being the
-    /// [last one](Contact::Last). That holds until the member refutes its failure or restarts. Other members are not informed.
+    /// [last one](Contact::Last). That holds until the member responds again. Other members are not informed.
     pub fn dismiss(&mut self, now: Instant, member: MemberId) {
         // No output depends on it, so a journal need not record it, and the node's time must not advance.
         let cx = &mut self.cx;
-        let mut was_silent = cx.contact.missing.remove(&member).is_some_and(|it| !it.is_restored);
+        let mut was_silent = cx.contact.missing.remove(&member).is_some_and(|it| it.cause != Cause::Restored);
         if let Some(index) = cx.table.find_id(member)
             && let Some(row) = cx.table.get(index).filter(|row| row.state() != State::Left)
         {
             was_silent |= Absence::of(&row, &cx.keyring) == Some(Absence::Silent);
-            cx.table.dismiss(index);
+            cx.table.set_dismissed(index, true);
+            cx.contact.last_dismissal = Some(now.max(cx.now));
         }
         if was_silent {
             cx.contact.last_departure = Some(now.max(cx.now));
@@ -104,7 +110,7 @@ impl Node {
         if cx.contact.last_departure.is_none() {
             return Peers::NeverMet;
         }
-        let forgotten = if self.missing().any(|member| !member.is_restored) {
+        let forgotten = if self.missing().any(|member| member.cause != Cause::Restored) {
             Absence::Silent
         } else if cx.contact.has_forgotten_failure {
             Absence::Ended

@@ -130,6 +130,11 @@ impl Node {
 
     pub(super) fn continue_handoff(&mut self) {
         let Some(until) = self.handoff_deadline() else { return };
+        if self.cx.now < until && self.must_find_cluster() {
+            // No input shows that a silent seed has had its time.
+            let review_at = self.cx.now + self.cx.config.gossip_interval / 4;
+            return self.cx.timers.set(Timer::Leave, review_at.min(until));
+        }
         let has_unconfirmed = self.channels.count_unconfirmed() > 0;
         let (handoff, verdict) = self.handoff.next(self.cx.now, until, has_unconfirmed, self.receivers());
         self.handoff = handoff;
@@ -141,6 +146,11 @@ impl Node {
             }
             Verdict::Announce => self.start_leaving(),
         }
+    }
+
+    /// Returns whether this node holds recent writes, and the members that it knows may all be about to leave, too.
+    pub(super) fn must_find_cluster(&self) -> bool {
+        self.channels.has_custody(&self.cx) && self.sync.is_searching(&self.cx)
     }
 
     pub(super) fn receivers(&self) -> Receivers {

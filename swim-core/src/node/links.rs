@@ -327,7 +327,10 @@ impl Node {
         // The frame with the peer's certificate is sealed with the cluster key, so any member may have sent it.
         let body = if is_paired == link.order.is_paired { frame.body } else { &[] };
         match admitted.and_then(|()| link.order.check(&frame)) {
-            Ok(()) => Ok(Some(LinkMessages::new(body))),
+            Ok(()) => {
+                self.cx.revoke_dismissal(link.order.peer);
+                Ok(Some(LinkMessages::new(body)))
+            }
             Err(reason) => {
                 self.cx.stats.drop(reason);
                 Err(BrokenLink)

@@ -53,6 +53,7 @@ mod leave;
 pub(crate) mod links;
 mod loss;
 pub(crate) mod metrics;
+mod per_member;
 mod receive;
 mod streams;
 
@@ -122,7 +123,11 @@ impl Node {
     #[inline]
     fn after_input(&mut self) {
         self.verify.check_unconfirmed_claims(&mut self.cx);
+        self.sync.continue_search(&mut self.cx);
         self.continue_handoff();
+        if !self.cx.forgotten.is_empty() {
+            self.release_forgotten();
+        }
     }
 }
 
@@ -166,12 +171,16 @@ impl Machine for Node {
         while let Some((deadline, timer)) = self.cx.timers.pop_due(self.cx.now) {
             was_due = true;
             self.on_timer(deadline, timer);
+            self.sync.continue_search(&mut self.cx);
             // Here, because the leave that may follow is due at once.
             self.continue_handoff();
         }
         if was_due {
             self.cx.contact.expire(self.cx.now, self.cx.config.tombstone);
             self.verify.check_unconfirmed_claims(&mut self.cx);
+        }
+        if !self.cx.forgotten.is_empty() {
+            self.release_forgotten();
         }
     }
 
@@ -262,6 +271,8 @@ impl Node {
             Timer::EarlyGossip => self.on_early_round(),
             Timer::Join => self.sync.start_join_round(&mut self.cx),
             Timer::Seed => self.sync.on_seed_timeout(&mut self.cx),
+            // The search takes a step after each timer.
+            Timer::Search => {}
             Timer::Leave => self.on_leave_timeout(),
             Timer::Handoff => {
                 self.channels.ask_doubted(&mut self.cx);

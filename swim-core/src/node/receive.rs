@@ -72,6 +72,7 @@ impl Node {
         }
         self.cx.last_datagram = Some((sender, self.cx.now));
         self.cx.last_received = self.cx.now;
+        self.cx.revoke_dismissal(sender);
         self.detector.last_round_trip = None;
         if self.has_links {
             self.keep_payloads(&frame);

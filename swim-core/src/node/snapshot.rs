@@ -9,7 +9,7 @@ use swim_codec::{
     SnapshotWriter, State, Status,
 };
 
-use crate::channels::Carrier;
+use crate::channels::{Carrier, Standing};
 use crate::config::{Config, ConfigError, Local};
 use crate::contact::Absence;
 use crate::context::all_bans;
@@ -18,7 +18,7 @@ use crate::gossip::Relay;
 use crate::machine::Instant;
 use crate::members::MemberIndex;
 use crate::members::departed::ADDRESSES_MAX;
-use crate::members::missing::MissingMember;
+use crate::members::missing::{Cause, MissingMember};
 use crate::members::registers::{LOSSY, Register, RegisterError, message_of};
 use crate::members::row::{STAMP_FOLLOWED_MAX, claim_of};
 use crate::node::Node;
@@ -116,7 +116,7 @@ impl Node {
                 }
             }
         }
-        for member in self.missing() {
+        for member in self.cx.contact.missing.values().filter(|member| self.is_saved(member)) {
             let saved = if member.was_live() { Saved::Live } else { Saved::Silent };
             write(&saved.record(member.claim(), member.name().id()));
             for message in member.register_messages() {
@@ -132,6 +132,12 @@ impl Node {
             let _is_within_limits = writer.push_channel(&record.message(self.cx.now));
         }
         writer.finish();
+    }
+
+    /// A snapshot has no ages. So it keeps a silent member only while the cluster has its tombstone, or no member is live.
+    /// Frequent restarts would otherwise keep it for ever.
+    fn is_saved(&self, member: &MissingMember) -> bool {
+        self.is_listed(member) || self.cx.table.is_dead(member.id()) && !self.is_banned(member.id())
     }
 }
 
@@ -200,6 +206,8 @@ impl Node {
         let mut node = Self::new(config, local, keyring, seed, now)?;
         node.cx.initial_epoch = initial_epoch;
         node.restore_registers(&snapshot)?;
+        // Their ages lack the time in which this node was down.
+        node.channels.end_custody();
         node.restore_missing(&snapshot);
         node.restore_addresses(&snapshot);
         if node.cx.lost_addresses.addrs().next().is_some() {
@@ -227,7 +235,7 @@ impl Node {
                     let saved = Saved::read(&claim);
                     if saved != Saved::Gone {
                         let mut member = MissingMember::new(name, &claim, saved == Saved::Live);
-                        member.is_restored = true;
+                        member.cause = Cause::Restored;
                         contact.add_missing(member, self.cx.config.max_members);
                     }
                 }
@@ -262,7 +270,7 @@ impl Node {
     fn restore_registers(&mut self, snapshot: &Snapshot<'_>) -> Result<(), RegisterError> {
         self.cx.stamp = snapshot.origin.stamp.min(STAMP_FOLLOWED_MAX);
         for record in snapshot.channels() {
-            self.channels.on_record(&mut self.cx, &record, Relay::Suppress);
+            self.channels.on_record(&mut self.cx, &record, Relay::Suppress, Standing::Stays);
         }
         let mut has_mirrors = false;
         for record in snapshot.records() {

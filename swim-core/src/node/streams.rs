@@ -17,8 +17,8 @@ use crate::stats::{DropReason, add};
 use crate::timers::Timer;
 use crate::transport::Outgoing;
 use crate::transport::exchange::{
-    Exchange, Handshake, INBOUND_MAX, INBOUND_WITH_LINKS_MAX, Opening, Phase, Purpose, Request, Step,
-    WatchOffer, Writing,
+    Attempt, Exchange, Handshake, INBOUND_MAX, INBOUND_WITH_LINKS_MAX, Opening, Phase, Purpose, Referrals,
+    Request, Step, WatchOffer, Writing,
 };
 
 /// First bytes of a memberlist ping, read as the length of a frame. `swim run` sends one to an address that did not
@@ -159,7 +159,9 @@ impl Node {
                 self.watches.add(&mut self.cx, stream, (member, epoch), WatchState::Idle, None);
             }
             Phase::Requesting { purpose, .. } if is_done == Some(true) => {
-                exchange.phase = Phase::AwaitingResponse { purpose, responder: None, checksum: None };
+                let referrals = Referrals::default();
+                exchange.phase =
+                    Phase::AwaitingResponse { purpose, responder: None, checksum: None, referrals };
                 self.cx.exchanges.put_back(slot, exchange);
                 self.cx.outbox.push(Outgoing::Finish { stream });
             }
@@ -181,22 +183,40 @@ impl Node {
     fn on_finished(&mut self, slot: u8, mut exchange: Exchange) {
         let is_complete = exchange.decoder.buffered() == 0;
         let response = match exchange.phase {
-            Phase::AwaitingResponse { purpose, responder: Some(member), checksum } if is_complete => {
+            Phase::AwaitingResponse { purpose, responder: Some(member), checksum, referrals }
+                if is_complete =>
+            {
                 self.cx.timers.clear(Timer::Stream(slot));
                 add(&mut self.cx.stats.syncs, u64::from(!matches!(purpose, Purpose::Probe { .. })));
                 return match purpose {
-                    Purpose::Join { seed } => {
+                    Purpose::Join { seed, attempt: Attempt::Round { .. } } => {
                         self.sync.end_attempt(&mut self.cx);
-                        self.sync.on_joined(&mut self.cx, seed, member);
+                        self.sync.on_seed_responded(&mut self.cx, seed, member, referrals);
+                    }
+                    Purpose::Join { seed, attempt: Attempt::Search { .. } } => {
+                        self.sync.on_table_received(&mut self.cx, Some(seed), referrals);
                     }
                     Purpose::Leave { .. } => self.on_leave_stream_closed(Some(member)),
-                    Purpose::Repair { .. } | Purpose::Pull => self.sync.on_repair_ended(false),
-                    Purpose::Channels { writes, .. } => {
-                        self.channels.on_stream_response(&mut self.cx, member, writes, has_records(checksum));
+                    Purpose::Repair { .. } | Purpose::Restore | Purpose::Pull => {
+                        self.sync.on_repaired(&mut self.cx, member, referrals);
                     }
+                    Purpose::Channels { writes, .. } => {
+                        let sender = self.standing_of(member);
+                        self.channels.on_stream_response(
+                            &mut self.cx,
+                            member,
+                            sender,
+                            writes,
+                            has_records(checksum),
+                        );
+                    }
+                    // A leaving node accepts the leave of another one at once.
+                    Purpose::HandOn { .. } if self.cx.is_live(member) => self.channels.end_custody(),
+                    Purpose::HandOn { .. } => self.channels.hand_on(&mut self.cx, None),
                     Purpose::Probe { .. } => {
                         if let Some(checksum) = checksum {
-                            self.channels.on_checksum(&mut self.cx, member, checksum, true);
+                            let sender = self.standing_of(member);
+                            self.channels.on_checksum(&mut self.cx, member, sender, checksum, true);
                         }
                     }
                     Purpose::Suspicion { suspect } if suspect == member => {
@@ -209,7 +229,9 @@ impl Node {
                 let is_join = sums.is_none();
                 let buckets =
                     sums.map_or(Buckets::ALL, |sums| self.cx.table.buckets().differing(sums.into_iter()));
-                self.with_channel_response(is_join, channels, Writing::new(Opening::Sync, buckets))
+                let referrals = self.sync.referrals(&self.cx);
+                let writing = Writing { referrals, ..Writing::new(Opening::Sync, buckets) };
+                self.with_channel_response(is_join, channels, writing)
             }
             Phase::AwaitingRequest(Request::Ping(nonce)) if is_complete => {
                 self.with_channel_response(false, None, Writing::new(Opening::Ack(nonce), Buckets::default()))
@@ -254,10 +276,13 @@ impl Node {
             | Phase::Connected(purpose)
             | Phase::Requesting { purpose, .. }
             | Phase::AwaitingResponse { purpose, .. } => match purpose {
-                Purpose::Join { seed } => self.on_join_failed(seed, reason),
+                Purpose::Join { seed, attempt: Attempt::Round { .. } } => self.on_join_failed(seed, reason),
+                // The search takes its next step after this input.
+                Purpose::Join { attempt: Attempt::Search { .. }, .. } => {}
                 Purpose::Probe { nonce, .. } => self.detector.on_stream_probe_failed(&mut self.cx, nonce),
                 Purpose::Leave { .. } => self.on_leave_stream_closed(None),
-                Purpose::Repair { .. } | Purpose::Pull => self.sync.on_repair_ended(true),
+                Purpose::Repair { .. } | Purpose::Restore | Purpose::Pull => self.sync.on_repair_failed(),
+                Purpose::HandOn { .. } => self.channels.hand_on(&mut self.cx, None),
                 // The next handoff or checksum tries again.
                 Purpose::Channels { .. } => {}
                 // The suspicion runs out.
@@ -395,6 +420,7 @@ impl Node {
         self.on_stream_messages(phase, &frame, read)?;
         self.replay.record_stream_frame(&mut self.cx, &frame);
         self.cx.last_received = self.cx.now;
+        self.cx.revoke_dismissal(frame.header.sender);
         Ok(())
     }
 
@@ -407,7 +433,9 @@ impl Node {
     ) -> Result<(), JoinFailure> {
         let sender = frame.header.sender;
         let relay = match phase {
-            Phase::AwaitingResponse { purpose: Purpose::Join { .. }, .. } => Relay::Suppress,
+            Phase::AwaitingResponse { purpose: Purpose::Join { .. } | Purpose::Restore, .. } => {
+                Relay::Suppress
+            }
             _ => Relay::Forward,
         };
         let compares_channels = self.on_channel_records(frame, relay);
@@ -455,6 +483,8 @@ impl Node {
                         purpose:
                             Purpose::Join { .. }
                             | Purpose::Repair { .. }
+                            | Purpose::Restore
+                            | Purpose::HandOn { .. }
                             | Purpose::Pull
                             | Purpose::Leave { .. }
                             | Purpose::Suspicion { .. }
@@ -465,6 +495,11 @@ impl Node {
                 ) => *responder = Some(sender),
                 _ => return self.reject(DropReason::OutOfPlace),
             }
+        }
+        if let Phase::AwaitingResponse { referrals, .. } = phase
+            && !referrals.read(frame)
+        {
+            return self.reject(DropReason::Malformed);
         }
         if compares_channels {
             self.on_channel_frame(phase, frame);

@@ -1,7 +1,8 @@
 //! Joining the cluster through seeds.
 //!
 //! A joining node receives a seed's whole table over a stream. If no stream reaches any seed, it pings the seeds, too,
-//! and compares tables with one that responds, like members do.
+//! and compares tables with one that responds, like members do. If the seed has not joined either, a
+//! [search](super::search) follows.
 
 use alloc::vec::Vec;
 use core::time::Duration;
@@ -13,7 +14,7 @@ use crate::event::{Fact, JoinFailure};
 use crate::sync::Sync;
 use crate::sync::join_status::SeedList;
 use crate::timers::Timer;
-use crate::transport::exchange::Purpose;
+use crate::transport::exchange::{Attempt, Purpose, Referrals};
 use crate::transport::{Outgoing, Recipient};
 
 /// Maximum number of seeds.
@@ -60,6 +61,10 @@ pub(super) struct Seed {
 }
 
 impl Seed {
+    fn is_untried(&self) -> bool {
+        !self.is_tried && self.result.is_none()
+    }
+
     /// Returns whether the member that responded there is alive, and still advertises the same address. A wrong claim
     /// about that address may have separated this node from the cluster, and then the seed leads back.
     pub(super) fn is_connected(&self, cx: &Context) -> bool {
@@ -83,6 +88,20 @@ impl Join {
     /// Returns whether all seeds were tried without a response.
     pub(super) fn has_failed_round(&self) -> bool {
         self.failed_rounds > 0
+    }
+
+    /// Returns the seeds to which no stream was opened yet.
+    pub(super) fn untried_seeds(&self) -> impl Iterator<Item = &Addr> {
+        self.seeds.iter().filter(|seed| seed.is_untried()).map(|seed| &seed.addr)
+    }
+
+    pub(super) fn tried_seeds(&self) -> impl Iterator<Item = &Addr> {
+        self.seeds.iter().filter(|seed| !seed.is_untried()).map(|seed| &seed.addr)
+    }
+
+    /// Returns whether this is a seed whose last attempt has failed.
+    pub(super) fn has_failed(&self, addr: &Addr) -> bool {
+        self.seeds.iter().any(|seed| seed.addr == *addr && matches!(seed.result, Some(Err(_))))
     }
 
     /// Returns the next seed to try in this round.
@@ -170,7 +189,8 @@ impl Sync {
             if self.join.failed_rounds > 0 {
                 self.ping_seed(cx, seed.clone());
             }
-            if cx.dial(Purpose::Join { seed: seed.clone() }, seed.clone()).is_none() {
+            let attempt = Attempt::Round { since: cx.now };
+            if cx.dial(Purpose::Join { seed: seed.clone(), attempt }, seed.clone()).is_none() {
                 self.end_attempt(cx);
                 self.on_join_failed(cx, seed, JoinFailure::TooManyStreams);
             }
@@ -193,8 +213,13 @@ impl Sync {
         self.try_seeds(cx);
     }
 
-    /// Stops joining: no further seed is tried, and later responses are not reported.
+    /// Stops joining: no further address is tried, and later responses are not reported.
     pub(crate) fn stop_joining(&mut self, cx: &mut Context) {
+        self.take_search(cx);
+        self.stop_rounds(cx);
+    }
+
+    fn stop_rounds(&mut self, cx: &mut Context) {
         self.join.is_requested = false;
         self.end_join_round(cx);
         cx.timers.clear(Timer::Join);
@@ -224,21 +249,27 @@ impl Sync {
         }
         if cx.is_live(seed.id) {
             // The members have found this node already.
-            return self.on_joined(cx, seed.addr, seed.id);
+            return self.on_seed_responded(cx, seed.addr, seed.id, Referrals::default());
         }
         self.comparison.await_want(seed.id);
         cx.send(Outgoing::FirstDigest { to: seed });
     }
 
-    pub(crate) fn on_joined(&mut self, cx: &mut Context, seed: Addr, member: MemberId) {
-        self.first_join.on_joined();
+    pub(crate) fn on_seed_responded(
+        &mut self,
+        cx: &mut Context,
+        seed: Addr,
+        member: MemberId,
+        referrals: Referrals,
+    ) {
+        self.on_table_received(cx, Some(seed.clone()), referrals);
         self.join.record_member(cx, &seed, member);
         self.join.is_requested = false;
         if self.join.is_in_round || cx.timers.is_set(Timer::Join) {
-            self.stop_joining(cx);
+            self.stop_rounds(cx);
             self.join.failed_rounds = 0;
             self.comparison.expect_differences();
-            cx.events.push(Fact::HasJoined { seed });
+            self.report_join(cx, seed);
         }
     }
 

@@ -76,6 +76,25 @@ impl FirstJoin {
         self.wait = Wait::Joined;
     }
 
+    /// Returns the end of the time for the join, unless a member has completed it.
+    #[inline]
+    pub(super) fn end_of_wait(&self) -> Option<Instant> {
+        match self.wait {
+            Wait::Until(until) => Some(until),
+            Wait::NoSeeds | Wait::Joined => None,
+        }
+    }
+
+    /// Returns that time, unless it has passed.
+    pub(super) fn deadline(&self, cx: &Context) -> Option<Instant> {
+        self.end_of_wait().filter(|&until| cx.now < until)
+    }
+
+    /// Returns whether the wait has begun less than this time ago.
+    pub(super) fn is_younger_than(&self, cx: &Context, age: Duration) -> bool {
+        self.deadline(cx).is_some_and(|until| cx.now + JOIN_TIME < until + age)
+    }
+
     /// Returns the time until the last attempt before the wait ends, unless that has passed.
     pub(super) fn time_to_last_attempt(&self, cx: &Context) -> Option<Duration> {
         let Wait::Until(until) = self.wait else { return None };
@@ -93,7 +112,9 @@ impl Sync {
             Wait::Until(until) => until,
         };
         let is_late = until <= cx.now;
-        if is_seed_responding(cx) {
+        if self.search.is_some() {
+            JoinStatus::Joining { until: Some(until) }
+        } else if is_seed_responding(cx) {
             // The table of a large cluster takes a while on a slow link.
             JoinStatus::Joining { until: if is_late { None } else { Some(until) } }
         } else if knows_others() && (is_late || self.join.has_failed_round()) {
@@ -113,6 +134,11 @@ impl Sync {
         self.first_join.has_seeds && matches!(self.first_join.wait, Wait::Until(_))
     }
 
+    /// Returns whether the driver has announced seeds, and has not found their addresses yet.
+    pub(super) fn is_resolving_seeds(&self) -> bool {
+        self.first_join.has_seeds && !self.first_join.is_seed && self.join.seeds.is_empty()
+    }
+
     /// Names a seed, preferably one whose attempt has ended with a reason.
     pub(crate) fn join_error(&self) -> JoinError {
         let failed = self.seeds().find_map(|(addr, result)| Some((addr.clone(), Some(result?.err()?))));
@@ -130,7 +156,7 @@ impl Sync {
                 self.first_join.is_seed = true;
                 // The members of a snapshot may still respond.
                 let has_snapshot = cx.lost_addresses.addrs().next().is_some();
-                if matches!(self.first_join.wait, Wait::Until(_)) && !has_snapshot {
+                if matches!(self.first_join.wait, Wait::Until(_)) && !has_snapshot && self.search.is_none() {
                     self.first_join.wait = Wait::NoSeeds;
                 }
             }

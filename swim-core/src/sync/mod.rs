@@ -27,18 +27,21 @@ use crate::stats::DropReason;
 use crate::sync::join::Join;
 use crate::sync::join_status::FirstJoin;
 use crate::sync::reconnect::Reconnects;
-use crate::transport::exchange::Purpose;
+use crate::sync::search::Search;
+use crate::transport::exchange::{Purpose, Referrals};
 use crate::transport::{Outgoing, Recipient, Transfer, buckets_that_fit, fit_datagrams};
 
 mod join;
 pub(crate) mod join_status;
 mod reconnect;
+mod search;
 
 pub(crate) use self::join::seed_timeout;
 
 pub(crate) struct Sync {
     join: Join,
     first_join: FirstJoin,
+    search: Option<Search>,
     comparison: Comparison,
     reconnects: Reconnects,
 }
@@ -48,6 +51,7 @@ impl Sync {
         Self {
             join: Join::default(),
             first_join: FirstJoin::default(),
+            search: None,
             comparison: Comparison::new(),
             reconnects: Reconnects::default(),
         }
@@ -316,7 +320,7 @@ impl Sync {
             return cx.stats.drop(DropReason::UnexpectedAnswer);
         }
         if self.join.is_requested && self.join.seeds.iter().any(|seed| seed.addr == peer.addr) {
-            self.on_joined(cx, peer.addr.clone(), peer.id);
+            self.on_seed_responded(cx, peer.addr.clone(), peer.id, Referrals::default());
         }
         let differing = cx.table.buckets().differing(want.sums());
         // The digest went to the member's known address, so the source of its response does not matter.
@@ -327,13 +331,16 @@ impl Sync {
         }
     }
 
-    /// Records the end of a stream for a repair.
-    pub(crate) fn on_repair_ended(&mut self, has_failed: bool) {
-        self.comparison.has_stream_failed = has_failed;
-        if !has_failed {
-            // A node that was restored from a snapshot learns the members in this way.
-            self.first_join.on_joined();
-        }
+    /// Handles the response of a member to a repair.
+    pub(crate) fn on_repaired(&mut self, cx: &mut Context, member: MemberId, referrals: Referrals) {
+        self.comparison.has_stream_failed = false;
+        // A node that was restored from a snapshot learns the members in this way.
+        let from = cx.table.find_id(member).and_then(|index| cx.recipient(index)).map(|from| from.addr);
+        self.on_table_received(cx, from, referrals);
+    }
+
+    pub(crate) fn on_repair_failed(&mut self) {
+        self.comparison.has_stream_failed = true;
     }
 
     /// Sends the records of some buckets: few in datagrams, and more over a stream, or the other way if the last answer

@@ -186,7 +186,13 @@ impl Sync {
                 let is_known = cx.is_live(sender) && cx.table.is_at(sender, &addr);
                 let may_dial = !self.reconnects.has_dialed && cx.exchanges.repairs() < STREAMS_MAX;
                 if !is_known && may_dial && !cx.is_leaving() {
-                    let purpose = Purpose::Repair { buckets: Buckets::ALL };
+                    let is_first_contact =
+                        cx.table.others().is_empty() && self.first_join.end_of_wait().is_some();
+                    let purpose = if is_first_contact && !cx.contact.missing.is_empty() {
+                        Purpose::Restore
+                    } else {
+                        Purpose::Repair { buckets: Buckets::ALL }
+                    };
                     self.reconnects.has_dialed = cx.dial(purpose, addr).is_some();
                 }
             }

@@ -27,11 +27,12 @@ use core::net::IpAddr;
 
 use swim_codec::{
     Ack, Addr, Bucket, Buckets, Challenge, Cookie, Destination, Echo, Epoch, Fingerprint, Frame, FrameWriter,
-    Header, MemberId, Message, Nonce, Ping, StreamDecoder, Sync, Want, WatchMessage,
+    Header, JoinMessage, JoinMessages, MemberId, Message, Nonce, Ping, StreamDecoder, Sync, Want,
+    WatchMessage,
 };
 
 use crate::limits::Inbound;
-use crate::machine::StreamId;
+use crate::machine::{Instant, StreamId};
 use crate::members::Table;
 use crate::members::buckets::Walk;
 use crate::members::channels::RecordIndex;
@@ -48,6 +49,8 @@ pub(crate) const INBOUND_MAX: usize = 48;
 pub(crate) const INBOUND_WITH_LINKS_MAX: usize = 240;
 /// Maximum number of outbound streams for repairs and leaves.
 pub(crate) const REPAIRS_MAX: usize = 4;
+/// Maximum number of referrals in a response. More are ignored.
+pub(crate) const REFERRALS_MAX: usize = 16;
 /// Maximum size of one write, in bytes. The next write is built after the previous one has left, so a table of any size
 /// is sent with a constant amount of memory.
 pub(crate) const WRITE_MAX: usize = 32 * 1024;
@@ -77,7 +80,12 @@ pub(crate) enum Phase {
     Requesting { purpose: Purpose, writing: Writing },
     /// This node has finished. `responder` is set once the peer has responded, and `checksum` if it has sent that of its
     /// state channels.
-    AwaitingResponse { purpose: Purpose, responder: Option<MemberId>, checksum: Option<u64> },
+    AwaitingResponse {
+        purpose: Purpose,
+        responder: Option<MemberId>,
+        checksum: Option<u64>,
+        referrals: Referrals,
+    },
     /// The peer has connected, and writes its request and records.
     AwaitingRequest(Request),
     /// The peer has finished, and this node writes its response.
@@ -111,7 +119,7 @@ pub(crate) enum Request {
 
 impl Phase {
     /// Returns `None` for an inbound stream.
-    fn purpose(&self) -> Option<&Purpose> {
+    pub(crate) fn purpose(&self) -> Option<&Purpose> {
         match self {
             Self::Connecting(purpose)
             | Self::Connected(purpose)
@@ -127,11 +135,49 @@ impl Phase {
     }
 }
 
+/// Where a member that has not joined still looks for its cluster; see `sync::search`.
+#[derive(Default)]
+pub(crate) struct Referrals {
+    pub(crate) addrs: Vec<Addr>,
+    /// Set while the member resolves the names of its seeds.
+    pub(crate) asks_for_retry: bool,
+}
+
+impl Referrals {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.addrs.is_empty() && !self.asks_for_retry
+    }
+
+    /// Adds those of a frame. Returns `false` if one is malformed.
+    pub(crate) fn read(&mut self, frame: &Frame<'_>) -> bool {
+        for message in JoinMessages::new(frame.body) {
+            match message {
+                Ok(JoinMessage::Referral(addr)) if self.addrs.len() < REFERRALS_MAX => {
+                    self.addrs.push(addr.to_addr());
+                }
+                Ok(JoinMessage::Retry) => self.asks_for_retry = true,
+                Ok(_) => {}
+                Err(_) => return false,
+            }
+        }
+        true
+    }
+
+    /// They fit the first frame of a response, in front of its records.
+    pub(crate) fn write(&self, frame: &mut FrameWriter<'_>) {
+        for addr in &self.addrs {
+            let _is_valid = frame.push_join(JoinMessage::Referral(addr.as_ref()));
+        }
+        let _fits = self.asks_for_retry && frame.push_join(JoinMessage::Retry);
+    }
+}
+
 /// Progress of this node's direction.
 pub(crate) struct Writing {
     /// First message after the handshake.
     pub(crate) opening: Opening,
     pub(crate) has_opened: bool,
+    pub(crate) referrals: Referrals,
     /// Message about state channels that follows the opening.
     pub(crate) about_channels: Option<AboutChannels>,
     /// Records of state channels that are left to write, the last one first.
@@ -162,6 +208,7 @@ impl Writing {
         Self {
             opening,
             has_opened: false,
+            referrals: Referrals::default(),
             about_channels: None,
             channels: Vec::new(),
             walk: Walk::new(buckets),
@@ -170,7 +217,7 @@ impl Writing {
 
     pub(crate) fn request(purpose: &Purpose) -> Self {
         let (opening, buckets) = match *purpose {
-            Purpose::Join { .. } => (Opening::Sync, Buckets::ALL),
+            Purpose::Join { .. } | Purpose::Restore => (Opening::Sync, Buckets::ALL),
             Purpose::Repair { buckets } => (Opening::SyncAndWant(buckets), buckets),
             Purpose::Suspicion { suspect } => {
                 let bucket = [Bucket::of(suspect)].into_iter().collect();
@@ -180,6 +227,7 @@ impl Writing {
             Purpose::Leave { local } | Purpose::Channels { local, .. } => {
                 (Opening::SyncAndWant(Buckets::default()), local)
             }
+            Purpose::HandOn { local, .. } => (Opening::SyncAndWant(Buckets::ALL), local),
             Purpose::Watch { keepalive_ms, .. } => (Opening::Watch { keepalive_ms }, Buckets::default()),
             Purpose::Probe { nonce, .. } => (Opening::Ping(nonce), Buckets::default()),
         };
@@ -195,7 +243,10 @@ impl Writing {
 pub(crate) enum Purpose {
     Join {
         seed: Addr,
+        attempt: Attempt,
     },
+    /// Exchanges the whole tables with a member of the snapshot. A repair would omit buckets that have only tombstones.
+    Restore,
     Repair {
         buckets: Buckets,
     },
@@ -213,6 +264,12 @@ pub(crate) enum Purpose {
         /// Number of the last own write.
         writes: u64,
     },
+    /// Sends the recent writes to state channels that this leaving node holds. The response shows who else has left.
+    HandOn {
+        member: MemberId,
+        /// The bucket of this node.
+        local: Buckets,
+    },
     Probe {
         target: MemberId,
         nonce: Nonce,
@@ -227,6 +284,15 @@ pub(crate) enum Purpose {
         epoch: Epoch,
         keepalive_ms: u32,
     },
+}
+
+/// Origin of an attempt to join, with the time of its dial.
+#[derive(Clone, Copy)]
+pub(crate) enum Attempt {
+    /// A round through the seeds.
+    Round { since: Instant },
+    /// A search for the cluster. The address need not be a seed.
+    Search { since: Instant },
 }
 
 /// Open streams. Each keeps its slot, which also identifies its timer.
@@ -364,7 +430,11 @@ impl Exchanges {
         let is_repair = |purpose: &&Purpose| {
             matches!(
                 purpose,
-                Purpose::Repair { .. } | Purpose::Pull | Purpose::Leave { .. } | Purpose::Channels { .. }
+                Purpose::Repair { .. }
+                    | Purpose::Restore
+                    | Purpose::Pull
+                    | Purpose::Leave { .. }
+                    | Purpose::Channels { .. }
             )
         };
         self.purposes().filter(is_repair).count()

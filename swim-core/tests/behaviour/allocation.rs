@@ -1,9 +1,9 @@
 //! The frequent code paths allocate nothing.
 
-use swim_codec::AddrRef;
-use swim_core::{Config, Instant, Key, Keyring, Machine, Node, Suite};
+use swim_codec::{AddrRef, Bucket};
+use swim_core::{Config, Instant, Key, Keyring, Machine, Mode, Node, Suite};
 
-use crate::lab::{Lab, Puppet, SECOND, keyring, local, the_node};
+use crate::lab::{Lab, Puppet, SECOND, keyring, local, name, the_node};
 use crate::world::World;
 
 /// Members that know each other, after the last gossip, when every queue has reached its largest size.
@@ -84,5 +84,53 @@ fn restoring_allocates_no_more_than_a_node_and_the_members_that_it_may_have() {
             Node::restore(config, local, keyring, [7; 32], Instant::ZERO, &snapshot).unwrap();
         });
         assert!(allocated.bytes_max < 64 * 1_024 + 512 * u64::from(members), "{allocated:?}");
+    }
+}
+
+/// Members with new names go through each way of departing, and the node forgets them. They reuse their addresses, of which a
+/// node keeps the last 256 on purpose.
+fn come_and_go(world: &mut World, numbers: &[u16]) {
+    let [leaves, crashes, returns, restarts] = [11, 12, 13, 14];
+    for (port, &number) in (leaves..=restarts).zip(numbers) {
+        world.enter(number, port, 10, 1);
+        world.set(port, "role", b"job");
+    }
+    world.pass(SECOND * 5);
+    world.leave(leaves);
+    world.stop(crashes);
+    world.enter(numbers[3], restarts, 11, 1);
+    let paused = world.stop(returns);
+    world.pass(SECOND * 20);
+    world.nodes.insert(returns, paused);
+    world.pass(SECOND * 10);
+    world.leave(returns);
+    world.leave(restarts);
+    world.pass(SECOND * 5);
+    world.nodes.retain(|&port, _| port < leaves);
+    world.pass(SECOND * 70);
+    assert_eq!((world.node(1).members().len(), world.node(1).departed().count()), (2, 0));
+}
+
+#[depth::large_test]
+fn a_node_keeps_no_memory_for_the_members_that_it_has_forgotten() {
+    // Each of the 128 buckets keeps its room, so these names share one.
+    let is_in_bucket = |number: &u16| Bucket::of(name(&format!("m{number}")).id()).number() == 0;
+    let numbers: Vec<_> = (100..).filter(is_in_bucket).take(4 * 110).collect();
+    let send_plain = Mode::SendPlain { until: u64::MAX };
+    for (own, others) in [(Mode::Strict, Mode::Strict), (Mode::AcceptPlain { until: u64::MAX }, send_plain)] {
+        let [fewer, more] = [30, 110].map(|rounds| {
+            let mut world = World::new(Config::lan().with(|config| config.tombstone = SECOND * 10));
+            world.keyring.set_mode(own).expect("it has a key");
+            world.keyrings.insert(1, world.keyring.clone());
+            world.keyring.set_mode(others).expect("it has a key");
+            let mut world = world.with_members(2);
+            for numbers in numbers.chunks(4).take(rounds) {
+                come_and_go(&mut world, numbers);
+            }
+            let node = world.stop(1);
+            -allocation_counter::measure(|| drop(node)).bytes_current
+        });
+        // Half an id for each of the 320 further members. That leaves room for bounded lists that still fill up.
+        assert!(more - fewer < 320 * 4, "{own:?}: {fewer} bytes, and then {more}");
     }
 }

@@ -13,7 +13,9 @@ use super::super::settings::{self, Setup};
 use super::super::words::Words;
 use super::story::suite;
 use super::{FOR_EVER, Verb, each, one_by_one};
-use crate::world::{EXIT, JOB_TIME, KeyStep, NOTICE, NewAddress, Participant, SWITCHES, Startup, World, exit};
+use crate::world::{
+    EXIT, JOB_TIME, KeyStep, NOTICE, NewAddress, Participant, SWITCHES, Startup, World, exit,
+};
 use crate::{Cluster, NodeId};
 
 #[derive(Clone, Debug)]

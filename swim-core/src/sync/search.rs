@@ -1,0 +1,227 @@
+//! The search for the cluster, after a response of a member that has not joined either.
+//!
+//! ```text
+//!  this node            seed that is joining         its seed
+//!  │ join ───────────────────► │ join ─────────────────► │
+//!  │ ◄──────── table, referral │                         │
+//!  │ join ─────────────────────────────────────────────► │
+//!  │ ◄──────────────────────────────────────────── table │  no referral: the join is complete
+//! ```
+//!
+//! The table of such a member may lack the whole cluster. So its response *refers* to the seeds and saved peers that it still
+//! awaits, and this node tries those, and its own. The join is complete with the first response without a referral, or when no
+//! address is left. In a cold start, all seeds refer to each other, so each has joined once it has tried the others. No node
+//! waits for another one's join, so no cycle of seeds can block.
+//!
+//! # Limits
+//!
+//! * A host that accepts no connection within a probe timeout counts as down. Without a limit, each cold start beside a host that
+//!   is powered off would take the whole time for a join.
+//! * A search tries [`ADDRESSES_MAX`] addresses besides the attempts that were open at its start.
+//! * A member of an earlier release sends no referrals. Neither does one that is reached only by datagrams.
+
+use alloc::vec::Vec;
+use core::mem;
+
+use swim_codec::Addr;
+
+use crate::config::validate_addr;
+use crate::context::{Context, Lifecycle};
+use crate::event::Fact;
+use crate::machine::Instant;
+use crate::sync::Sync;
+use crate::sync::join::seed_timeout;
+use crate::timers::Timer;
+use crate::transport::exchange::{Attempt, Phase, Purpose, REFERRALS_MAX, Referrals};
+
+/// Maximum number of attempts of a search. If all members are seeds and start together, each would otherwise exchange tables
+/// with all others.
+const ADDRESSES_MAX: usize = REFERRALS_MAX;
+/// A member that resolves its seeds is tried again after the gossip interval divided by this: 50 ms in a data centre.
+const RETRY_DIVISOR: u32 = 4;
+
+/// A search in progress.
+pub(super) struct Search {
+    /// The seed that has responded first, for [`Fact::HasJoined`].
+    seed: Option<Addr>,
+    /// Addresses that need no further attempt, unless their members ask for one.
+    known: Vec<Addr>,
+    /// Addresses to try once no open attempt is awaited. Usually one of those completes the join.
+    queued: Vec<Addr>,
+    /// Earliest time for these.
+    resumes_at: Instant,
+    attempts_left: usize,
+}
+
+impl Search {
+    fn add(&mut self, addr: Addr) {
+        if !self.known.contains(&addr) && self.queue(addr.clone()) {
+            self.known.push(addr);
+        }
+    }
+
+    fn queue(&mut self, addr: Addr) -> bool {
+        let has_room = self.attempts_left > 0;
+        if has_room {
+            self.attempts_left -= 1;
+            self.queued.push(addr);
+        }
+        has_room
+    }
+}
+
+/// The searching node.
+impl Sync {
+    /// Handles the complete response of a member, whose address may be unknown. It completes the join, unless it has referrals and there is
+    /// time left to follow them.
+    pub(crate) fn on_table_received(&mut self, cx: &mut Context, from: Option<Addr>, referrals: Referrals) {
+        if referrals.is_empty() || self.first_join.deadline(cx).is_none() {
+            return self.complete_join(cx);
+        }
+        if cx.is_leaving() {
+            return;
+        }
+        let mut search = self.search.take().unwrap_or_else(|| self.new_search(cx, from.as_ref()));
+        if let Some(from) = from.filter(|_| referrals.asks_for_retry) {
+            search.resumes_at = cx.now + cx.config.gossip_interval / RETRY_DIVISOR;
+            search.queue(from);
+        }
+        // Before this node's own seeds, which may be many that all start now.
+        for addr in referrals.addrs.into_iter().filter(|addr| validate_addr(addr).is_ok()) {
+            search.add(addr);
+        }
+        for addr in self.join.untried_seeds().chain(cx.lost_addresses.addrs()).take(2 * ADDRESSES_MAX) {
+            search.add(addr.clone());
+        }
+        self.search = Some(search);
+    }
+
+    /// Reports a join through this seed, at the end of the search if there is one.
+    pub(super) fn report_join(&mut self, cx: &mut Context, seed: Addr) {
+        match &mut self.search {
+            Some(search) => search.seed = search.seed.take().or(Some(seed)),
+            None => cx.events.push(Fact::HasJoined { seed }),
+        }
+    }
+
+    fn new_search(&self, cx: &Context, responder: Option<&Addr>) -> Search {
+        let mut known = Vec::from([cx.table.local().addr()]);
+        known.extend(responder.cloned());
+        known.extend(self.join.tried_seeds().take(2 * ADDRESSES_MAX).cloned());
+        Search { seed: None, known, queued: Vec::new(), resumes_at: cx.now, attempts_left: ADDRESSES_MAX }
+    }
+
+    /// Takes the next step of the search, if there is one. Called after each input, and by its timer.
+    #[inline]
+    pub(crate) fn continue_search(&mut self, cx: &mut Context) {
+        if let Some(deadline) = self.first_join.end_of_wait() {
+            self.review_search(cx, deadline);
+        }
+    }
+
+    #[cold]
+    fn review_search(&mut self, cx: &mut Context, deadline: Instant) {
+        if cx.lifecycle != Lifecycle::Running {
+            return;
+        }
+        // A node whose seeds have failed counts as joined once a member finds it. That may be a saved peer which restarts, too.
+        let is_found = self.join.has_failed_round() && !cx.table.others().is_empty();
+        if self.search.is_none() && is_found && self.awaits_saved_peers(cx) {
+            let mut search = self.new_search(cx, None);
+            for addr in cx.lost_addresses.addrs() {
+                search.add(addr.clone());
+            }
+            self.search = Some(search);
+        }
+        let Some(search) = &mut self.search else { return };
+        if deadline <= cx.now {
+            return self.complete_join(cx);
+        }
+        // That response usually completes the join.
+        if is_repairing(cx) {
+            return cx.timers.set(Timer::Search, deadline);
+        }
+        if awaited_attempts(cx).next().is_none() && search.resumes_at <= cx.now {
+            for addr in mem::take(&mut search.queued) {
+                let attempt = Attempt::Search { since: cx.now };
+                let _stream = cx.dial(Purpose::Join { seed: addr.clone(), attempt }, addr);
+            }
+        }
+        let next = match awaited_attempts(cx).map(|(_, until)| until.unwrap_or(deadline)).max() {
+            Some(until) => until,
+            None if search.queued.is_empty() => return self.complete_join(cx),
+            None => search.resumes_at,
+        };
+        cx.timers.set(Timer::Search, next.min(deadline));
+    }
+
+    /// Records that the node knows its cluster, as far as anyone can tell, which ends a search.
+    fn complete_join(&mut self, cx: &mut Context) {
+        self.first_join.on_joined();
+        if let Some(Search { seed: Some(seed), .. }) = self.take_search(cx) {
+            cx.events.push(Fact::HasJoined { seed });
+        }
+    }
+
+    /// Ends a search without a result.
+    pub(super) fn take_search(&mut self, cx: &mut Context) -> Option<Search> {
+        let search = self.search.take()?;
+        cx.timers.clear(Timer::Search);
+        Some(search)
+    }
+}
+
+/// The responding node.
+impl Sync {
+    /// Returns where the cluster may be that this node has not found yet. It is empty once the node has joined, or all its first
+    /// attempts have failed.
+    pub(crate) fn referrals(&self, cx: &Context) -> Referrals {
+        if self.first_join.deadline(cx).is_none() {
+            return Referrals::default();
+        }
+        // A seed that has failed once is down, whatever its next attempt brings.
+        let open = awaited_attempts(cx).map(|(addr, _)| addr).filter(|addr| !self.join.has_failed(addr));
+        let queued = self.search.iter().flat_map(|search| &search.queued);
+        let mut addrs: Vec<_> = open.chain(queued).take(REFERRALS_MAX).cloned().collect();
+        if self.search.is_none() {
+            let saved = cx.lost_addresses.addrs().take_while(|_| self.awaits_saved_peers(cx));
+            let room = REFERRALS_MAX - addrs.len();
+            addrs.extend(self.join.untried_seeds().chain(saved).take(room).cloned());
+        }
+        // Names that take longer than a seed may take probably do not resolve at all.
+        let is_resolving = self.is_resolving_seeds() && self.first_join.is_younger_than(cx, seed_timeout(cx));
+        Referrals { addrs, asks_for_retry: is_resolving }
+    }
+
+    /// Returns whether this node may still find members that it does not know.
+    pub(crate) fn is_searching(&self, cx: &Context) -> bool {
+        self.search.is_some() || !self.referrals(cx).is_empty()
+    }
+
+    /// Returns whether the addresses of a snapshot may still ack their first pings, or one of them is sending its table.
+    fn awaits_saved_peers(&self, cx: &Context) -> bool {
+        cx.lost_addresses.addrs().next().is_some()
+            && self.first_join.deadline(cx).is_some()
+            && (self.first_join.is_younger_than(cx, cx.config.probe_timeout) || is_repairing(cx))
+    }
+}
+
+/// Returns whether a stream is open to a member that has responded to a datagram, and will send its table.
+fn is_repairing(cx: &Context) -> bool {
+    cx.exchanges.purposes().any(|purpose| matches!(purpose, Purpose::Restore | Purpose::Repair { .. }))
+}
+
+/// Returns the addresses of the attempts to join that may still succeed soon. One that is not connected yet has the time at which
+/// its host counts as down.
+fn awaited_attempts(cx: &Context) -> impl Iterator<Item = (&Addr, Option<Instant>)> {
+    cx.exchanges.iter().filter_map(|exchange| {
+        let Some(Purpose::Join { seed, attempt }) = exchange.phase.purpose() else { return None };
+        let (Attempt::Round { since } | Attempt::Search { since }) = *attempt;
+        let until = since + cx.config.probe_timeout;
+        match exchange.phase {
+            Phase::Connecting(_) if until <= cx.now => None,
+            Phase::Connecting(_) => Some((seed, Some(until))),
+            _ => Some((seed, None)),
+        }
+    })
+}
