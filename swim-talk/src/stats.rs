@@ -71,6 +71,9 @@ counters! {
     store_updates_received,
     /// Updates and requests of other members' stores that were malformed or exceeded a limit.
     store_updates_rejected,
+    /// Messages of the protocol, such as credits, cancellations and lock renewals, that were not queued: their member was
+    /// unreachable, or their reserve was full.
+    protocol_messages_unsent,
 }
 
 /// The calls and requests that a member has at the moment, on all topics.

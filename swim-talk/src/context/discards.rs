@@ -38,6 +38,8 @@ pub(crate) enum Discard {
     Undelivered,
     /// This member has sent it, and its receiver has another type for this topic.
     Misfit(TopicKey),
+    /// It is a message of the protocol, such as a credit, and did not fit its queue.
+    Protocol,
 }
 
 #[derive(Default)]
@@ -59,7 +61,7 @@ impl Context {
             Discard::JobFailed(_) => Some(&mut self.stats.jobs_failed),
             Discard::JobDropped(_) => Some(&mut self.stats.jobs_dropped),
             // Their counters include messages that deserve no warning.
-            Discard::Unwanted(_) | Discard::Undelivered | Discard::Misfit(_) => None,
+            Discard::Unwanted(_) | Discard::Undelivered | Discard::Misfit(_) | Discard::Protocol => None,
         };
         if let Some(counter) = counter {
             *counter = counter.saturating_add(count);
@@ -80,6 +82,7 @@ impl Context {
                 format!("messages of {member} to the topic {topic:016x} were dropped")
             }
             Discard::Undelivered | Discard::Misfit(_) => format!("messages to {member} may not have arrived"),
+            Discard::Protocol => format!("protocol messages to {member} were dropped"),
         };
         // A cause may have text of a peer.
         let cause: String = cause.to_string().replace(char::is_control, " ");

@@ -14,10 +14,10 @@ use core::time::Duration;
 
 use swim_core::{Epoch, Instant, MemberId, State};
 
-use crate::context::Context;
+use crate::context::{Context, Discard};
 use crate::dest::SendError;
 use crate::header::{Cargo, HOPS_MAX, Header, Payload};
-use crate::links::{Lane, QueueError};
+use crate::links::{Budget, Lane, QueueError};
 use crate::owners::mix;
 use crate::stats::count;
 use crate::topic::TopicKey;
@@ -42,10 +42,34 @@ pub(crate) struct Relay {
 impl Context {
     /// Queues a message for a member, and relays it if the member cannot be reached.
     pub(crate) fn send(&mut self, to: MemberId, lane: Lane, payload: Payload) -> Result<(), SendError> {
+        let budget = Budget::of(&payload);
+        self.route(to, lane, payload).inspect_err(|&error| self.report_unsent(to, budget, error))
+    }
+
+    /// Queues a message on a link to this member only. Use [`send`](Self::send) unless the caller has chosen the relay.
+    pub(crate) fn push(&mut self, to: MemberId, lane: Lane, payload: Payload) -> Result<(), SendError> {
+        let budget = Budget::of(&payload);
+        self.push_on_lane(to, lane, payload).inspect_err(|&error| self.report_unsent(to, budget, error))
+    }
+
+    /// Counts a message of the protocol that was not queued, because its sender has no caller to return the error to.
+    #[cold]
+    fn report_unsent(&mut self, to: MemberId, budget: Budget, error: SendError) {
+        if budget != Budget::Protocol {
+            return;
+        }
+        count(&mut self.stats.protocol_messages_unsent);
+        // An unreachable member needs no warning: each crash causes some, and calls and flushes report it.
+        if error == SendError::Full {
+            self.discard(Discard::Protocol, to, 1, &error);
+        }
+    }
+
+    fn route(&mut self, to: MemberId, lane: Lane, payload: Payload) -> Result<(), SendError> {
         let can_relay = is_relayed(&payload);
         if can_relay && let Some(relay) = self.relay_to(to, lane) {
             let wrapped = Payload::forward(self.id, 1, &[to], payload.encode());
-            self.push(relay, lane, wrapped)?;
+            self.push_on_lane(relay, lane, wrapped)?;
             self.on_relayed(to, payload.cargo);
             return Ok(());
         }
@@ -57,8 +81,7 @@ impl Context {
         }
     }
 
-    /// Queues a message on a link to this member only. Use [`send`](Self::send) unless the caller has chosen the relay.
-    pub(crate) fn push(&mut self, to: MemberId, lane: Lane, payload: Payload) -> Result<(), SendError> {
+    fn push_on_lane(&mut self, to: MemberId, lane: Lane, payload: Payload) -> Result<(), SendError> {
         self.queue(to, lane, payload).map_err(|error| match error {
             QueueError::Full => SendError::Full,
             QueueError::Unreachable(_) => SendError::Unreachable,
@@ -85,7 +108,7 @@ impl Context {
     /// response.
     fn push_on_any_lane(&mut self, to: MemberId, payload: Payload) -> Result<(), SendError> {
         let lane = Lane::ALL.into_iter().find(|&lane| self.links.has_link(to, lane));
-        self.push(to, lane.ok_or(SendError::Unreachable)?, payload)
+        self.push_on_lane(to, lane.ok_or(SendError::Unreachable)?, payload)
     }
 
     /// Returns whether a message of this size, in bytes, can be queued for a member.
@@ -112,7 +135,7 @@ impl Context {
             Some(relay) if relay.until == self.now + RELAY_TIME => relay.member,
             _ => self.choose_relay(to).ok_or(SendError::Unreachable)?,
         };
-        self.push(relay, lane_of(payload), Payload::forward(self.id, hops, &[to], payload.encode()))?;
+        self.push_on_lane(relay, lane_of(payload), Payload::forward(self.id, hops, &[to], payload.encode()))?;
         self.on_relayed(to, payload.cargo);
         Ok(())
     }

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use swim_codec::{CHUNK_OVERHEAD, FrameWriter, PAYLOAD_OVERHEAD};
 use swim_core::MemberId;
 
+use super::budget::{Budget, Usage};
 use super::in_flight::Ticket;
 use super::reassembly::UNGRANTED_MAX;
 use crate::header::{Cargo, HEADER_MAX, Path, Payload, Received};
@@ -36,20 +37,20 @@ pub(super) enum Framing {
 #[cfg_attr(test, derive(Clone, Hash))]
 pub(super) struct Flow {
     messages: VecDeque<Queued>,
-    bytes: usize,
+    usage: Usage,
     /// Set while the first message is partly sent.
     pub(super) partial: Option<Partial>,
     /// `None` in the flow that a lane uses without a backlog, where they would only cost time.
     topics: Option<Topics>,
 }
 
-/// The bytes of each topic in a flow.
+/// The bytes of each topic in a flow, by budget.
 #[derive(Default)]
 #[cfg_attr(test, derive(Clone, Hash))]
 struct Topics {
-    bytes: BTreeMap<TopicKey, usize>,
+    bytes: BTreeMap<(Budget, TopicKey), usize>,
     /// Those with more than [`TURN`]. They are few, whereas each message may have another topic.
-    large: BTreeSet<TopicKey>,
+    large: BTreeSet<(Budget, TopicKey)>,
     /// Topic and length of the longest message so far. It counts after it is written, because those behind it are still queued.
     longest: (TopicKey, usize),
 }
@@ -86,6 +87,7 @@ pub(super) enum Stop {
 pub(super) struct Queued {
     pub(super) content: Content,
     pub(super) ticket: Ticket,
+    pub(super) budget: Budget,
 }
 
 #[cfg_attr(test, derive(Clone, Hash))]
@@ -164,10 +166,11 @@ fn decode(bytes: &[u8]) -> Option<Payload> {
 
 impl Topics {
     fn add(&mut self, queued: &Queued) {
-        let bytes = self.bytes.entry(queued.topic()).or_default();
+        let key = (queued.budget, queued.topic());
+        let bytes = self.bytes.entry(key).or_default();
         *bytes += queued.size();
         if *bytes > TURN {
-            self.large.insert(queued.topic());
+            self.large.insert(key);
         }
         let len = queued.count_and_len().1;
         if len > self.longest.1 {
@@ -176,16 +179,16 @@ impl Topics {
     }
 
     fn subtract(&mut self, queued: &Queued) {
-        let topic = queued.topic();
-        let Some(bytes) = self.bytes.get_mut(&topic) else {
+        let key = (queued.budget, queued.topic());
+        let Some(bytes) = self.bytes.get_mut(&key) else {
             return violated!("each queued message is counted");
         };
         *bytes -= queued.size();
         if *bytes <= TURN {
-            self.large.remove(&topic);
+            self.large.remove(&key);
         }
         if *bytes == 0 {
-            self.bytes.remove(&topic);
+            self.bytes.remove(&key);
         }
     }
 }
@@ -207,13 +210,13 @@ impl Flow {
         &self.messages
     }
 
-    pub(super) fn bytes(&self) -> usize {
-        self.bytes
+    pub(super) fn usage(&self) -> Usage {
+        self.usage
     }
 
-    /// Returns whether it has a message on this topic; `false` unless it [counts topics](Self::counting_topics).
+    /// Returns whether it has one of [`Budget::Messages`] on this topic; `false` unless it [counts topics](Self::counting_topics).
     pub(super) fn has_topic(&self, topic: TopicKey) -> bool {
-        self.topics.as_ref().is_some_and(|topics| topics.bytes.contains_key(&topic))
+        self.topics.as_ref().is_some_and(|topics| topics.bytes.contains_key(&(Budget::Messages, topic)))
     }
 
     pub(super) fn count_topics(&self) -> usize {
@@ -228,9 +231,12 @@ impl Flow {
         }
     }
 
-    /// Returns the topics with more than [`TURN`] bytes, and those bytes.
-    pub(super) fn backlogs(&self) -> impl Iterator<Item = (TopicKey, usize)> {
-        self.topics.iter().flat_map(|topics| topics.large.iter().map(|topic| (*topic, topics.bytes[topic])))
+    /// Returns the topics with more than [`TURN`] bytes of a budget, and those bytes.
+    pub(super) fn backlogs(&self, budget: Budget) -> impl Iterator<Item = (TopicKey, usize)> {
+        self.topics.iter().flat_map(move |topics| {
+            let large = topics.large.iter().filter(move |(other, _)| *other == budget);
+            large.map(|key| (key.1, topics.bytes[key]))
+        })
     }
 
     /// Returns whether the rest of the first message must be sent.
@@ -308,14 +314,14 @@ impl Flow {
     }
 
     fn add(&mut self, queued: &Queued) {
-        self.bytes += queued.size();
+        self.usage[queued.budget] += queued.size();
         if let Some(topics) = &mut self.topics {
             topics.add(queued);
         }
     }
 
     fn subtract(&mut self, queued: &Queued) {
-        self.bytes -= queued.size();
+        self.usage[queued.budget] -= queued.size();
         if let Some(topics) = &mut self.topics {
             topics.subtract(queued);
         }

@@ -6,6 +6,7 @@ use alloc::vec::Vec;
 use swim_codec::FrameWriter;
 use swim_core::{Epoch, Instant, MemberId, StreamId};
 
+use super::budget::{Budget, Usage};
 use super::dial::DialState;
 use super::flow::{Content, Framing, Queued};
 use super::in_flight::Ticket;
@@ -15,11 +16,10 @@ use crate::header::{Cargo, Payload};
 use crate::message::Run;
 use crate::topic::TopicKey;
 
-/// Maximum number of bytes queued on one lane, besides the backlog of one other topic.
-const LANE_BYTES_MAX: usize = 4 << 20;
-/// Maximum number of bytes queued on all lanes together.
-const TOTAL_BYTES_MAX: usize = 64 << 20;
-/// Maximum number of bytes of long messages on one lane, unless there is only one. They do not count for the other
+/// Number of bytes of each budget that a lane accepts whatever all lanes together hold, so that slow members do not cut off
+/// the others. The longest broadcast fits.
+const LANE_BYTES_MIN: usize = 128 << 10;
+/// Maximum number of bytes of long messages of a budget on one lane, unless there is only one. They do not count for the other
 /// limits, so that they neither wait for short messages nor displace them.
 const LONG_BYTES_MAX: usize = 128 << 20;
 /// Length above which a message is long, with [`long_messages`](crate::TalkConfig::long_messages).
@@ -55,10 +55,10 @@ pub(crate) enum QueueError {
 pub(crate) struct Lanes {
     all: BTreeMap<LaneKey, LaneState>,
     /// Bytes queued on all lanes together.
-    pub(super) queued: usize,
-    /// Bytes allowed beyond [`TOTAL_BYTES_MAX`], for copies of one message, which share their memory.
+    pub(super) queued: Usage,
+    /// Bytes allowed beyond [`Budget::total_max`], for copies of one message, which share their memory.
     pub(crate) extra_total: usize,
-    /// Bytes allowed beyond [`LANE_BYTES_MAX`], for the same reason.
+    /// Bytes allowed beyond [`Budget::lane_max`], for the same reason.
     pub(crate) extra_per_lane: usize,
     /// Copy of [`TalkConfig::long_messages`](crate::TalkConfig::long_messages).
     pub(crate) has_long_messages: bool,
@@ -83,50 +83,83 @@ impl LaneState {
         self.queue.is_empty()
     }
 
-    /// Returns whether a message fits. An empty queue accepts one of any length. `room` is what all lanes have left.
-    fn has_room(&self, topic: TopicKey, size: usize, extra: usize, room: usize) -> bool {
-        let queued = self.queue.bytes_for(topic);
-        if queued == 0 || queued + size <= LANE_BYTES_MAX + extra || self.queue.has_reserve(topic, size) {
-            return true;
-        }
-        // Only from the first half of the total, so that a slow reader leaves room for the others.
-        room >= TOTAL_BYTES_MAX / 2 + size && queued + size <= LANE_BYTES_MAX + self.queue.held_up_by(topic)
-    }
-
-    fn has_room_for_long(&self, size: usize) -> bool {
-        let long =
-            |queued: &Queued| if let Content::Long(payload) = &queued.content { payload.size() } else { 0 };
+    fn has_room_for_long(&self, budget: Budget, size: usize) -> bool {
+        let long = |queued: &Queued| match &queued.content {
+            Content::Long(payload) if queued.budget == budget => payload.size(),
+            _ => 0,
+        };
         let queued: usize = self.queue.messages().map(long).sum();
         queued == 0 || queued.saturating_add(size) <= LONG_BYTES_MAX
     }
 }
 
+/// Limits.
 impl Lanes {
     /// Returns whether a message of this size, in bytes, is queued as a long one. One that could never fit otherwise is.
     pub(crate) fn is_long(&self, size: usize) -> bool {
-        size > if self.has_long_messages { LONG } else { TOTAL_BYTES_MAX }
+        size > if self.has_long_messages { LONG } else { Budget::Messages.total_max() }
     }
 
-    /// Returns whether a message of this size, in bytes, would be queued without
-    /// [`extra_per_lane`](Self::extra_per_lane).
+    /// Returns whether one of [`Budget::Messages`] of this size, in bytes, would be queued.
     pub(crate) fn has_room(&self, key: LaneKey, topic: TopicKey, size: usize) -> bool {
-        match self.get(key) {
-            Some(lane) if self.is_long(size) => lane.has_room_for_long(size),
-            Some(lane) => size <= self.room() && lane.has_room(topic, size, 0, self.room()),
-            None => self.is_long(size) || size <= self.room(),
+        self.fits(self.get(key), Budget::Messages, topic, size)
+    }
+
+    /// Returns how many more bytes of [`Budget::Messages`] fit a lane, if as many are queued on `lanes` lanes; `None` if it has
+    /// no link.
+    pub(crate) fn room_on_link(&self, key: LaneKey, topic: TopicKey, lanes: usize) -> Option<usize> {
+        let budget = Budget::Messages;
+        let lane = self.get(key).filter(|lane| lane.carrier.is_some())?;
+        let room = budget.lane_max().saturating_sub(lane.queue.bytes_for(budget, topic));
+        Some(room.min(self.room(budget) / lanes))
+    }
+
+    /// Returns the number of bytes of a budget that all lanes together have left.
+    fn room(&self, budget: Budget) -> usize {
+        (budget.total_max() + self.extra_total).saturating_sub(self.queued[budget])
+    }
+
+    /// Returns the budget that has room for a message on a lane.
+    fn budget_for(&self, key: LaneKey, payload: &Payload) -> Option<Budget> {
+        let (lane, size) = (self.get(key), payload.size());
+        let own = Budget::of(payload);
+        if self.fits(lane, own, payload.topic, size) {
+            Some(own)
+        } else if own == Budget::Protocol && self.fits(lane, Budget::Messages, payload.topic, size) {
+            Some(Budget::Messages)
+        } else {
+            None
         }
     }
 
-    /// Returns how many more bytes fit a lane, if as many are queued on `lanes` lanes; `None` if it has no link.
-    pub(crate) fn room_on_link(&self, key: LaneKey, topic: TopicKey, lanes: usize) -> Option<usize> {
-        let lane = self.get(key).filter(|lane| lane.carrier.is_some())?;
-        Some(LANE_BYTES_MAX.saturating_sub(lane.queue.bytes_for(topic)).min(self.room() / lanes))
+    /// Returns whether a message fits a budget. `lane` is `None` if that is not in use yet.
+    #[inline]
+    fn fits(&self, lane: Option<&LaneState>, budget: Budget, topic: TopicKey, size: usize) -> bool {
+        if self.is_long(size) {
+            return lane.is_none_or(|lane| lane.has_room_for_long(budget, size));
+        }
+        let room = self.room(budget);
+        if size > room {
+            return lane.map_or(0, |lane| lane.queue.usage()[budget]) + size <= LANE_BYTES_MIN;
+        }
+        let Some(LaneState { queue, .. }) = lane else { return true };
+        let queued = queue.bytes_for(budget, topic);
+        // An empty queue accepts a message of any length.
+        if queued == 0 || queued + size <= budget.lane_max() + self.extra_per_lane {
+            return true;
+        }
+        if queue.has_reserve(budget, topic, size) {
+            return true;
+        }
+        // Only from the first half of the total, so that a slow reader leaves room for the others.
+        budget == Budget::Messages
+            && room >= budget.total_max() / 2 + size
+            && queued + size <= budget.lane_max() + queue.held_up_by(topic)
     }
+}
 
-    fn room(&self) -> usize {
-        (TOTAL_BYTES_MAX + self.extra_total).saturating_sub(self.queued)
-    }
-
+/// Queues.
+impl Lanes {
     /// Queues a message, and returns its lane, which may need a link.
     pub(super) fn push(
         &mut self,
@@ -134,23 +167,16 @@ impl Lanes {
         key: LaneKey,
         payload: Payload,
     ) -> Result<&mut LaneState, QueueError> {
-        let size = payload.size();
-        let room = self.room();
-        let is_long = self.is_long(size);
+        // Before the lane is added: nothing would remove one without a message or a dial.
+        let budget = self.budget_for(key, &payload).ok_or(QueueError::Full)?;
+        let is_long = self.is_long(payload.size());
         let lane = self.all.entry(key).or_default();
-        let fits = match is_long {
-            true => lane.has_room_for_long(size),
-            false => size <= room && lane.has_room(payload.topic, size, self.extra_per_lane, room),
-        };
-        if !fits {
-            return Err(QueueError::Full);
-        }
         if matches!(lane.dial, DialState::CoolingDown { until, .. } if now < until) {
             return Err(QueueError::Unreachable(payload));
         }
         let content = if is_long { Content::Long(payload) } else { Content::One(payload) };
-        let queued = Queued { content, ticket: self.last_ticket.next() };
-        self.queued += queued.size();
+        let queued = Queued { content, ticket: self.last_ticket.next(), budget };
+        self.queued[budget] += queued.size();
         lane.queue.expire_groups(now);
         lane.queue.push(queued);
         Ok(lane)
@@ -162,8 +188,9 @@ impl Lanes {
             violated!("a burst ends before its lanes change");
             return None;
         };
-        let run = Queued { content: Content::Run(topic, run), ticket: self.last_ticket.next() };
-        self.queued += run.size();
+        let budget = Budget::Messages;
+        let run = Queued { content: Content::Run(topic, run), ticket: self.last_ticket.next(), budget };
+        self.queued[budget] += run.size();
         lane.queue.push(run);
         lane.carrier
     }
@@ -247,9 +274,9 @@ impl Lanes {
     /// Changes a queue, and updates the total number of queued bytes.
     fn update<T>(&mut self, key: LaneKey, change: impl FnOnce(&mut Queue) -> T) -> Option<T> {
         let queue = &mut self.all.get_mut(&key)?.queue;
-        let before = queue.bytes();
+        let before = queue.usage();
         let result = change(queue);
-        self.queued = self.queued + queue.bytes() - before;
+        self.queued = self.queued.plus(queue.usage()).minus(before);
         Some(result)
     }
 

@@ -40,6 +40,7 @@
 //!   peer may have noticed it earlier, and have sent new requests since. A link that is resumed keeps its requests.
 //! * **Nothing at rest.** Both ends close an idle link. No stream, lane or timer is left.
 
+mod budget;
 mod closing;
 mod dial;
 mod flow;
@@ -64,6 +65,7 @@ use core::time::Duration;
 use swim_codec::LinkMessages;
 use swim_core::{Addr, Instant, MemberId, Node, StreamId, StreamInput};
 
+pub(crate) use self::budget::Budget;
 pub(crate) use self::closing::Survivors;
 use self::dial::DialInput;
 use self::flow::{Framing, Queued};

@@ -15,7 +15,7 @@ use super::reassembly::Incomplete;
 use super::receive::{Arrived, Buffers, FrameReader};
 use crate::config::TalkConfig;
 use crate::groups::Groups;
-use crate::header::{Header, Ids, LinkId, Payload, SeqNo};
+use crate::header::{HEADER_MAX, Header, Ids, LinkId, Payload, SeqNo};
 use crate::message::RunBuilder;
 use crate::seeded::for_each_seed;
 use crate::stats::TalkStats;
@@ -25,6 +25,10 @@ fn key() -> LaneKey {
     (member(1), Lane::Bulk)
 }
 
+fn response(call: u32) -> Header {
+    Header::Response { call, last: true, load: 0 }
+}
+
 /// Returns a request or a response with this number on one of some topics, whose length is of any magnitude up to `max`.
 fn message(rng: &mut Rng, call: u32, max: u64) -> Payload {
     let len = usize::try_from(rng.scaled(1..=max)).unwrap() - 1;
@@ -32,7 +36,7 @@ fn message(rng: &mut Rng, call: u32, max: u64) -> Payload {
     let header = if rng.chance(0.5) {
         Header::Ask { call, topic: 1, timeout: 1, acks: false, ids: Ids::default() }
     } else {
-        Header::Response { call, last: true, load: 0 }
+        response(call)
     };
     Payload::new(header, body).on_topic(rng.scaled(1..=12))
 }
@@ -157,7 +161,7 @@ fn messages_of_any_length_arrive_whole_once_and_in_the_order_of_their_topic_unle
                 expected.iter().filter(|it| it.topic == topic).map(Payload::encode).collect();
             assert!(receiver.messages.iter().filter(|it| sent.contains(it)).eq(&sent), "topic {topic}");
         }
-        assert_eq!((lanes.queued, receiver.in_memory), (0, 0));
+        assert_eq!((lanes.queued.total(), receiver.in_memory), (0, 0));
     });
 }
 
@@ -211,7 +215,7 @@ fn publish(rng: &mut Rng, mut groups: impl FnMut(&mut Rng) -> Groups) -> (Vec<(T
         }
     }
     receiver.receive_all(rng, &mut lanes);
-    assert_eq!((lanes.queued, receiver.in_memory), (0, 0));
+    assert_eq!((lanes.queued.total(), receiver.in_memory), (0, 0));
     (sent, receiver.messages)
 }
 
@@ -260,7 +264,11 @@ fn a_topic_behind_a_long_message_has_room_for_as_many_bytes_again_up_to_half_of_
         lanes.push(Instant::ZERO, key(), tell(1, long)).map(drop).unwrap();
         while lanes.push(Instant::ZERO, key(), tell(2, short)).is_ok() {}
         let limit = (long + (4 << 20)).min(32 << 20);
-        assert!(lanes.queued.abs_diff(limit) < 2 * short, "{} bytes behind {long}", lanes.queued);
+        assert!(
+            lanes.queued.total().abs_diff(limit) < 2 * short,
+            "{} bytes behind {long}",
+            lanes.queued.total()
+        );
     });
 }
 
@@ -295,13 +303,13 @@ fn a_short_message_passes_the_backlogs_of_other_topics() {
         let (mut lanes, mut receiver) = (Lanes::default(), Receiver::new(rng));
         for topic in 1..=rng.number(1..=3) {
             let len = usize::try_from(rng.scaled(1_000..=900_000)).unwrap();
-            let long = Payload::new(Header::Ack { call: 0 }, zeros.slice(..len)).on_topic(topic);
+            let long = Payload::new(response(0), zeros.slice(..len)).on_topic(topic);
             while lanes.push(Instant::ZERO, key(), long.clone()).is_ok() {}
         }
         for _ in 0..rng.below(20) {
             receiver.receive(rng, &mut lanes);
         }
-        let short = Payload::new(Header::Ack { call: 1 }, Bytes::new()).on_topic(9);
+        let short = Payload::new(response(1), Bytes::new()).on_topic(9);
         lanes.push(Instant::ZERO, key(), short.clone()).map(drop).expect("room beside the others");
         for _ in 0..4 {
             receiver.receive(rng, &mut lanes);
@@ -321,19 +329,46 @@ fn a_queue_accepts_exactly_the_messages_for_which_it_has_room_and_returns_them()
         for call in 0..300 {
             let at = rng.index(keys.len());
             let len = usize::try_from(rng.scaled(1_000..=zeros.len() as u64)).unwrap();
-            let payload = Payload::new(Header::Ack { call }, zeros.slice(..len)).on_topic(rng.below(3));
+            let payload = Payload::new(response(call), zeros.slice(..len)).on_topic(rng.below(3));
             let has_room = lanes.has_room(keys[at], payload.topic, payload.size());
             match lanes.push(Instant::ZERO, keys[at], payload) {
-                Ok(_) if has_room => accepted[at].push(Header::Ack { call }),
+                Ok(_) if has_room => accepted[at].push(response(call)),
                 Err(QueueError::Full) if !has_room => {}
                 result => panic!("{len} bytes: room {has_room}, but {:?}", result.map(drop)),
             }
-            assert!(lanes.queued <= 65 << 20);
+            assert!(lanes.queued.total() <= 65 << 20);
         }
         for (key, accepted) in keys.into_iter().zip(accepted) {
             let returned: Vec<_> = lanes.take_all(key).iter().map(|payload| payload.header).collect();
             assert_eq!(returned, accepted);
         }
-        assert_eq!(lanes.queued, 0);
+        assert_eq!(lanes.queued.total(), 0);
     });
+}
+
+#[test]
+fn messages_of_the_protocol_have_a_reserve_and_then_count_as_messages() {
+    let zeros = Bytes::from(alloc::vec![0; 64 << 10]);
+    let fill = |lanes: &mut Lanes, header| {
+        let payload = Payload::new(header, zeros.slice(HEADER_MAX..));
+        (0..1_000).take_while(|_| lanes.push(Instant::ZERO, key(), payload.clone()).is_ok()).count() << 16
+    };
+    let mut lanes = Lanes::default();
+    assert_eq!([response(0), Header::Groups].map(|header| fill(&mut lanes, header)), [4 << 20, 1 << 20]);
+    lanes.take_all(key());
+    assert_eq!([Header::Groups, response(0)].map(|header| fill(&mut lanes, header)), [5 << 20, 0]);
+    lanes.take_all(key());
+    assert_eq!(lanes.queued.total(), 0);
+}
+
+#[test]
+fn beyond_the_total_a_lane_accepts_128_kib_and_a_refusal_leaves_no_lane() {
+    let zeros = Bytes::from(alloc::vec![0; 64 << 20]);
+    let of_size = |size: usize| Payload::new(response(0), zeros.slice(HEADER_MAX..size));
+    let mut lanes = Lanes::default();
+    assert!(lanes.push(Instant::ZERO, (member(0), Lane::Bulk), of_size(64 << 20)).is_ok());
+    assert!(lanes.push(Instant::ZERO, key(), of_size(129 << 10)).is_err());
+    assert!(lanes.get(key()).is_none());
+    let accepted = (0..1_000).take_while(|_| lanes.push(Instant::ZERO, key(), of_size(1 << 10)).is_ok());
+    assert_eq!(accepted.count(), 128);
 }

@@ -23,6 +23,7 @@ use core::time::Duration;
 use swim_codec::FrameWriter;
 use swim_core::Instant;
 
+use super::budget::{Budget, Usage};
 use super::flow::{Content, Flow, Framing, Queued, Starts, Stop, TURN};
 use super::in_flight::Ticket;
 use super::reassembly::INTERLEAVED_MAX;
@@ -77,30 +78,30 @@ impl Queue {
     }
 
     #[inline]
-    pub(super) fn bytes(&self) -> usize {
+    pub(super) fn usage(&self) -> Usage {
         // Here and below, the usual case without a backlog comes first: it runs for each message.
         if self.flows.is_empty() {
-            return self.shared.bytes();
+            return self.shared.usage();
         }
-        self.all().map(Flow::bytes).sum()
+        self.all().map(Flow::usage).fold(Usage::default(), Usage::plus)
     }
 
-    /// Returns the bytes that count against a message on this topic: all but the largest backlog of another topic.
+    /// Returns the bytes of a budget that count against a message on this topic: all but the largest backlog of another topic.
     #[inline]
-    pub(super) fn bytes_for(&self, topic: TopicKey) -> usize {
+    pub(super) fn bytes_for(&self, budget: Budget, topic: TopicKey) -> usize {
         if self.flows.is_empty() {
-            return self.shared.bytes();
+            return self.shared.usage()[budget];
         }
-        let others = self.backlogs().filter(|&(other, _)| other != topic);
-        self.bytes() - others.map(|(_, bytes)| bytes).max().unwrap_or(0)
+        let others = self.backlogs(budget).filter(|&(other, _)| other != topic);
+        self.usage()[budget] - others.map(|(_, bytes)| bytes).max().unwrap_or(0)
     }
 
     /// Returns whether a message is accepted whatever the backlogs of other topics hold.
-    pub(super) fn has_reserve(&self, topic: TopicKey, size: usize) -> bool {
-        let rest = self.bytes() - self.backlogs().map(|(_, bytes)| bytes).sum::<usize>();
+    pub(super) fn has_reserve(&self, budget: Budget, topic: TopicKey, size: usize) -> bool {
+        let rest = self.usage()[budget] - self.backlogs(budget).map(|(_, bytes)| bytes).sum::<usize>();
         rest + size <= BACKLOG
-            && self.backlogs().all(|(other, _)| other != topic)
-            && self.backlogs().count() <= FLOWS_MAX
+            && self.backlogs(budget).all(|(other, _)| other != topic)
+            && self.backlogs(budget).count() <= FLOWS_MAX
     }
 
     /// Returns the length of the longest message that has held up those on this topic. That many bytes can pile up behind it
@@ -109,8 +110,8 @@ impl Queue {
         self.flows.iter().map(|(_, flow)| flow.longest_beside(topic)).max().unwrap_or(0)
     }
 
-    fn backlogs(&self) -> impl Iterator<Item = (TopicKey, usize)> {
-        self.flows.iter().flat_map(|(_, flow)| flow.backlogs())
+    fn backlogs(&self, budget: Budget) -> impl Iterator<Item = (TopicKey, usize)> {
+        self.flows.iter().flat_map(move |(_, flow)| flow.backlogs(budget))
     }
 
     /// Returns the messages, those of each flow in their order.
@@ -158,7 +159,7 @@ impl Queue {
 impl Queue {
     pub(super) fn push(&mut self, queued: Queued) {
         let len = queued.count_and_len().1;
-        let fits = self.shared.bytes() + len <= BACKLOG;
+        let fits = self.shared.usage().total() + len <= BACKLOG;
         if self.flows.is_empty() && fits {
             return self.shared.push_back(queued);
         }
@@ -316,7 +317,8 @@ impl Queue {
 impl Queue {
     /// Queues a message before the others of its flow. Does nothing while the first of those is partly sent.
     pub(super) fn push_front(&mut self, payload: Payload) {
-        let queued = Queued { content: Content::One(payload), ticket: Ticket::default() };
+        let budget = Budget::of(&payload);
+        let queued = Queued { content: Content::One(payload), ticket: Ticket::default(), budget };
         let flow = match queued.path() {
             Some(_) if self.is_grouped() => self.flow_of(&queued),
             Some(_) => &mut self.shared,
@@ -339,7 +341,7 @@ impl Queue {
                 None => self.flow_of_topic(queued.topic()).push_front(queued),
             }
         }
-        if self.is_grouped() || self.shared.bytes() > BACKLOG {
+        if self.is_grouped() || self.shared.usage().total() > BACKLOG {
             self.regroup();
         }
     }

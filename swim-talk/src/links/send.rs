@@ -178,7 +178,7 @@ impl<T: Transport> Links<T> {
 
     /// Returns whether all messages have been written.
     pub(crate) fn is_idle(&self) -> bool {
-        self.lanes.queued == 0 && !self.links.values().any(|link| link.write == WriteState::Writing)
+        self.lanes.queued.total() == 0 && !self.links.values().any(|link| link.write == WriteState::Writing)
     }
 
     pub(crate) fn next_transmit(

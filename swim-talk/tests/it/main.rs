@@ -4,6 +4,7 @@ mod app;
 mod backlog;
 mod balance;
 mod broadcasts;
+mod budgets;
 mod calls;
 mod cancellations;
 mod cut_off;

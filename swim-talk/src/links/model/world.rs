@@ -727,7 +727,7 @@ impl World {
             assert!(streams.is_empty(), "nothing at rest: {side} has {streams:?}");
             assert!(links.members().is_empty(), "nothing at rest: {side} has a lane");
             assert_eq!(
-                (links.lanes.queued, links.incomplete),
+                (links.lanes.queued.total(), links.incomplete),
                 (0, 0),
                 "nothing at rest: {side} counts bytes"
             );
