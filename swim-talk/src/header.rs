@@ -21,8 +21,9 @@ use crate::parts::PartNumber;
 use crate::schema::SchemaHash;
 use crate::topic::{TopicId, TopicKey};
 
-/// Version of this protocol: 2 has receipts, 3 chunks. A new header does not change it, because receivers skip unknown headers.
-pub(crate) const VERSION: u16 = 3;
+/// Version of this protocol: 2 has receipts, 3 chunks, and 4 a separate send budget for parts. A new header does not change it,
+/// because receivers skip unknown headers.
+pub(crate) const VERSION: u16 = 4;
 /// Maximum length of a header, in bytes.
 pub(crate) const HEADER_MAX: usize = 64;
 /// Maximum number of times that a message is forwarded.

@@ -13,7 +13,7 @@ use crate::context::Context;
 use crate::dest::SendError;
 use crate::header::{Header, LateBinding, Payload, encode_topics};
 use crate::links::{Lane, lane_for};
-use crate::parts::{INITIAL_WINDOW, ReadContext, part_size};
+use crate::parts::{INITIAL_WINDOW, ReadContext, SHARING_MAX, part_size, shared_queue_window};
 use crate::topic::TopicKey;
 
 /// Requests.
@@ -151,6 +151,11 @@ impl Calls {
     /// Records that the program has read a part, and sends new credit if the member needs it.
     pub(super) fn on_part_read(&mut self, cx: &mut Context, id: u64, from: MemberId, body: &Bytes) {
         let spare = self.table.spare_growth();
+        let window_max = if from == cx.id || cx.links.has_parts_budget(from) {
+            None
+        } else {
+            Some(shared_queue_window(self.table.count_streams_from(from, SHARING_MAX)))
+        };
         let Some(call) = self.table.get_mut(id) else { return };
         // Without flow control, the member expects no credit.
         let open = call.state.requests().find(|(_, to)| call.options.in_parts && to.contains(&from));
@@ -161,6 +166,7 @@ impl Calls {
             members: call.parts.len(),
             pinged: cx.node.round_trip(from),
             spare: if is_direct { spare } else { 0 },
+            window_max: if is_direct { window_max } else { None },
         };
         let Some(parts) = call.parts.get_mut(&from) else { return };
         let reserved = parts.reserved();

@@ -46,6 +46,8 @@ pub(super) struct Index {
     forwarded: BTreeMap<(MemberId, u32), u64>,
     /// The call of each attempt in `Sent`, `Backoff` or `Paused`, and the peer if it is `Sent`.
     attempts: BTreeMap<u32, (u64, Option<MemberId>)>,
+    /// Peer and number of each attempt in `Sent` whose callee is that peer, and may respond in parts.
+    streams: BTreeSet<(MemberId, u32)>,
     before_join: BTreeSet<u64>,
     /// Calls in `NoHandler` or `Held`.
     awaiting_handler: BTreeSet<u64>,
@@ -148,7 +150,12 @@ impl Index {
                 self.attempts.insert(retry.number, (id, None));
                 self.paused.insert((*until, retry.number));
             }
-            State::Sent(request, _) => _ = self.attempts.insert(request.number, (id, Some(request.peer))),
+            State::Sent(request, _) => {
+                self.attempts.insert(request.number, (id, Some(request.peer)));
+                if call.options.in_parts && !request.is_forwarded {
+                    self.streams.insert((request.peer, request.number));
+                }
+            }
             State::Routing | State::FanOut(_) | State::Ended => {}
         }
     }
@@ -171,7 +178,12 @@ impl Index {
                 self.attempts.remove(&retry.number);
                 self.paused.remove(&(*until, retry.number));
             }
-            State::Sent(request, _) => _ = self.attempts.remove(&request.number),
+            State::Sent(request, _) => {
+                self.attempts.remove(&request.number);
+                if call.options.in_parts {
+                    self.streams.remove(&(request.peer, request.number));
+                }
+            }
             State::Routing | State::FanOut(_) | State::Ended => {}
         }
     }
@@ -218,6 +230,11 @@ impl CallTable {
     /// Returns the numbers of the requests whose responses are expected over the links to a member.
     pub(super) fn requests_to(&self, peer: MemberId) -> impl Iterator<Item = u32> {
         self.index.attempts.iter().filter(move |(_, (_, to))| *to == Some(peer)).map(|(&number, _)| number)
+    }
+
+    /// Returns the number of open requests to which a member may respond in parts, up to `max`.
+    pub(super) fn count_streams_from(&self, member: MemberId, max: usize) -> usize {
+        self.index.streams.range((member, 0)..=(member, u32::MAX)).take(max).count()
     }
 
     pub(super) fn forwarded_for(&self, peer: MemberId) -> impl Iterator<Item = u64> {

@@ -31,6 +31,7 @@
 //! | 0.6 | take part in locks | their topic, at a voter | takes no part |
 //! | 0.7 | tell `publish` from `tell` to all | a mark in its message | seems to publish all that it sends to all |
 //! | 0.7 | name the topics that share a subscription | its response | gets all messages in one order |
+//! | 0.10 | queue the parts of responses beside its messages | [`Sign::LinkVersion`] | gets smaller windows for them |
 //! | 0.10 | tell subscribers from servers beyond 224 topics | | takes such a subscriber for a server of some topics |
 //! | 0.10 | keep the order of broadcasts across their sender's runs | | starts its stamps at 1, and skips a frontier on a link |
 //! | 0.10 | send and take a schema ahead of its first value, and forward a mismatch | | sends it on request, and only directly |
@@ -52,6 +53,7 @@ enum Release {
     V0_3,
     V0_5,
     V0_6,
+    V0_10,
 }
 
 /// What a peer has shown of itself.
@@ -72,6 +74,8 @@ pub(crate) enum Ability {
     Receipts,
     Chunks,
     CancelAfterBreak,
+    /// Without it, the parts of its responses and its messages share one send queue.
+    PartsBudget,
     LateBinding,
     /// Without it, a reader reports each topic by itself, so the sum of many would never be reported.
     SharedWindows,
@@ -80,7 +84,8 @@ pub(crate) enum Ability {
 /// Returns whether a sign proves that a peer has an ability.
 pub(crate) fn can(sign: Sign, ability: Ability) -> bool {
     let proven = match sign {
-        Sign::LinkVersion(3..) | Sign::Registers { has_flag: true } => Release::V0_6,
+        Sign::LinkVersion(4..) => Release::V0_10,
+        Sign::LinkVersion(3) | Sign::Registers { has_flag: true } => Release::V0_6,
         Sign::LinkVersion(2) => Release::V0_5,
         Sign::Challenge { announces_link: true } => Release::V0_3,
         Sign::LinkVersion(_) | Sign::Registers { .. } | Sign::Challenge { .. } => Release::V0_1,
@@ -91,6 +96,7 @@ pub(crate) fn can(sign: Sign, ability: Ability) -> bool {
         Ability::Chunks | Ability::CancelAfterBreak | Ability::LateBinding | Ability::SharedWindows => {
             Release::V0_6
         }
+        Ability::PartsBudget => Release::V0_10,
     };
     needed <= proven
 }

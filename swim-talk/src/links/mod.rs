@@ -186,6 +186,8 @@ struct Link<W> {
     framing: Framing,
     /// Whether the peer has [`Ability::CancelAfterBreak`].
     peer_cancels: bool,
+    /// Whether the peer has [`Ability::PartsBudget`].
+    peer_has_parts_budget: bool,
     incomplete: Incomplete,
 }
 
@@ -218,6 +220,7 @@ impl<W: Wire> Link<W> {
             unreceipted: Unreceipted::default(),
             framing: Framing::Fragments,
             peer_cancels: false,
+            peer_has_parts_budget: false,
             incomplete: Incomplete::default(),
         }
     }
@@ -309,6 +312,14 @@ impl<T: Transport> Links<T> {
 
     pub(crate) fn has_link(&self, to: MemberId, lane: Lane) -> bool {
         self.lanes.carrier((to, lane)).is_some()
+    }
+
+    /// Returns whether a link shows that a member has [`Ability::PartsBudget`].
+    pub(crate) fn has_parts_budget(&self, member: MemberId) -> bool {
+        // Parts arrive on the first one.
+        let mut carriers =
+            [Lane::Bulk, Lane::Quick].into_iter().filter_map(|lane| self.lanes.carrier((member, lane)));
+        carriers.any(|stream| self.links.get(&stream).is_some_and(|link| link.peer_has_parts_budget))
     }
 
     /// Returns whether any link is open, or being opened or closed.
@@ -443,6 +454,7 @@ impl<T: Transport> Links<T> {
         {
             link.receipts.get_or_insert_default();
             link.peer_cancels = can(Sign::LinkVersion(open.version), Ability::CancelAfterBreak);
+            link.peer_has_parts_budget = can(Sign::LinkVersion(open.version), Ability::PartsBudget);
             if can(Sign::LinkVersion(open.version), Ability::Chunks) {
                 link.framing = Framing::Chunks;
             }
