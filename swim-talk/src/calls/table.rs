@@ -3,7 +3,6 @@
 //! [`CallTable::step`] is the only way to change a state, and keeps the indexes in step with it.
 
 use alloc::boxed::Box;
-use alloc::collections::btree_map::Entry;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
@@ -112,6 +111,7 @@ impl CallTable {
         transition
     }
 
+    /// Removes a call that has ended, and returns its reservation. Nothing else may remove one.
     pub(super) fn remove(&mut self, id: u64) {
         let Some(call) = self.all.remove(&id) else { return };
         debug_assert!(call.state.has_ended(), "an open call is still in the indexes");
@@ -277,11 +277,10 @@ pub(super) struct OpenRequest<'a> {
 impl CallTable {
     /// Adds a reply for the program, and then `Done` if `is_done` is set. Returns whether to wake the program.
     pub(super) fn add_reply(&mut self, id: u64, reply: CallEvent, is_done: bool) -> bool {
-        let Entry::Occupied(mut entry) = self.all.entry(id) else { return false };
-        let call = entry.get_mut();
+        let Some(call) = self.all.get_mut(&id) else { return false };
         let Origin::Program(queue) = &mut call.origin else {
             if call.state.has_ended() {
-                entry.remove();
+                self.remove(id);
             }
             return false;
         };
@@ -297,13 +296,12 @@ impl CallTable {
     }
 
     pub(super) fn next_reply(&mut self, id: u64) -> Option<CallEvent> {
-        let Entry::Occupied(mut entry) = self.all.entry(id) else { return None };
-        let call = entry.get_mut();
+        let call = self.all.get_mut(&id)?;
         let Origin::Program(queue) = &mut call.origin else { return None };
         let reply = queue.unread.pop_front();
         queue.is_woken = reply.is_some();
         if call.state.has_ended() && queue.unread.is_empty() {
-            entry.remove();
+            self.remove(id);
         }
         reply
     }

@@ -9,7 +9,9 @@ use swim_talk::{
     TalkConfig, TopicId, WhenFull,
 };
 
-use crate::app::{App, Members, Runs, addr, cluster, cluster_of, forwarding, id, member_with, ms, run};
+use crate::app::{
+    App, Apps as _, Members, Runs, addr, cluster, cluster_of, forwarding, id, member_with, ms, run,
+};
 
 const TOPIC: TopicId = TopicId::new("test/windows", "raw");
 const MIB: usize = 1 << 20;
@@ -90,6 +92,16 @@ impl Transfer {
         (self.read - before) * 500 / ticks
     }
 
+    /// Ends each stream at its handler, and reads the rest.
+    fn finish_all(&mut self) {
+        for (call, callee, request) in self.streams.drain(..) {
+            self.cluster.with(callee, |app, now| app.talk.answer(now, request, RawResponse::End).unwrap());
+            run(&mut self.cluster, 10 * FAR);
+            let rest = |app: &mut App, now| iter::from_fn(|| app.talk.next_reply(now, call)).last();
+            assert!(matches!(self.cluster.with(self.nodes[0], rest), Some(Some(CallEvent::End(_)))));
+        }
+    }
+
     fn cancel_all(&mut self) {
         for (call, ..) in self.streams.drain(..) {
             self.cluster.with(self.nodes[0], |app, now| app.talk.cancel(now, call));
@@ -150,6 +162,39 @@ fn all_windows_together_grow_by_at_most_64_mib_and_ended_calls_return_their_shar
     transfer.ask(Dest::One(id(1)), 1);
     transfer.run(10 * FAR, EAGER);
     assert!(transfer.most_unread > 6 * MIB, "{}", transfer.most_unread);
+}
+
+#[depth::large_test]
+fn the_twelfth_response_in_parts_is_as_quick_as_the_second() {
+    let mut transfer = Transfer::new(cluster(7, 2), FAR);
+    let mut rates = Vec::new();
+    for _ in 0..12 {
+        transfer.ask(Dest::One(id(1)), 1);
+        rates.push(transfer.run(8 * FAR, EAGER));
+        transfer.finish_all();
+    }
+    assert!(rates[11] >= rates[1] * 9 / 10, "{rates:?}");
+}
+
+#[depth::large_test]
+fn four_responses_in_parts_fill_a_long_link_and_displace_no_message_on_their_topic() {
+    let mut transfer = Transfer::new(cluster(8, 2), FAR);
+    let [caller, callee] = transfer.nodes[..] else { unreachable!() };
+    transfer.cluster.with(caller, |app, now| app.open(now, &[TOPIC], SubscribeOptions::new()));
+    for _ in 0..4 {
+        transfer.ask(Dest::One(id(1)), 1);
+    }
+    let mut rate = 0;
+    for _ in 0..16 {
+        let body = Bytes::from(vec![7; 300_000]);
+        let sent =
+            transfer.cluster.with(callee, |app, now| app.talk.tell(now, Dest::One(id(0)), TOPIC, body));
+        assert_eq!(sent, Some(Ok(1)));
+        rate = transfer.run(FAR, EAGER);
+    }
+    assert!(rate > TCP_RATE * 8 / 10, "{rate} bytes a second");
+    run(&mut transfer.cluster, 4 * FAR);
+    assert_eq!(transfer.cluster.app(caller).messages().count(), 16);
 }
 
 #[depth::large_test]
