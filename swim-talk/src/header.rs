@@ -489,6 +489,14 @@ impl Payload {
         }
     }
 
+    /// Returns the header, or that of the forwarded message; `None` if that is malformed.
+    pub(crate) fn inner_header(&self) -> Option<Header> {
+        match self.header {
+            Header::Forward { .. } => postcard::take_from_bytes(&self.body).ok().map(|(inner, _)| inner),
+            header => Some(header),
+        }
+    }
+
     /// Returns the number of the call if this is a request, also if it is a forwarded one.
     pub(crate) fn request(&self) -> Option<u32> {
         match self.header {

@@ -20,13 +20,7 @@ pub(crate) enum Budget {
 
 impl Budget {
     pub(crate) fn of(payload: &Payload) -> Self {
-        let header = match payload.header {
-            Header::Forward { .. } => match postcard::take_from_bytes(&payload.body) {
-                Ok((inner, _)) => inner,
-                Err(_) => return Self::Messages,
-            },
-            header => header,
-        };
+        let Some(header) = payload.inner_header() else { return Self::Messages };
         match header {
             Header::Tell { topic, .. } if topic == LOCK_TOPIC.raw() => Self::Protocol,
             Header::Tell { .. }

@@ -11,7 +11,7 @@ use swim_core::MemberId;
 use super::budget::{Budget, Usage};
 use super::in_flight::Ticket;
 use super::reassembly::UNGRANTED_MAX;
-use crate::header::{Cargo, HEADER_MAX, Path, Payload, Received};
+use crate::header::{Cargo, HEADER_MAX, Header, Path, Payload, Received};
 use crate::message::Run;
 use crate::topic::TopicKey;
 
@@ -21,6 +21,8 @@ pub(super) const TURN: usize = 60 * 1024;
 const FRAGMENTED_MIN: usize = 4 * 1024;
 /// Minimum room for a first fragment, in bytes. A receiver that discards the message needs its header and ids.
 const FIRST_FRAGMENT_MIN: usize = 512;
+/// Maximum size of a credit that is kept in one frame with its request, in bytes. With [`TURN`], it fits an empty frame.
+const CREDIT_MAX: usize = 2 * 1024;
 
 /// How the peer of a link accepts messages that exceed a frame.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -154,6 +156,10 @@ impl Queued {
             Content::Run(_, run) => payloads.extend(run.iter().filter_map(decode)),
         }
     }
+}
+
+fn is_credit(payload: &Payload, call: u32) -> bool {
+    matches!(payload.inner_header(), Some(Header::Credit { call: other, .. }) if other == call)
 }
 
 /// Decodes a message of a run.
@@ -327,6 +333,20 @@ impl Flow {
         }
     }
 
+    /// Returns the bytes that a frame needs for the first credit of the first message; 0 unless that is a request with one.
+    ///
+    /// Both end in the same frame. A handler that starts between them would take its caller for one without flow control.
+    #[inline]
+    fn credit_behind(&self, first: &Queued) -> usize {
+        let Some(call) = first.payload().and_then(Payload::request) else { return 0 };
+        match self.messages.get(1).and_then(Queued::payload) {
+            Some(next) if is_credit(next, call) && next.size() <= CREDIT_MAX => {
+                next.size() + PAYLOAD_OVERHEAD
+            }
+            _ => 0,
+        }
+    }
+
     pub(super) fn fill(
         &mut self,
         starts: &mut Starts<'_>,
@@ -345,12 +365,14 @@ impl Flow {
                     continue;
                 }
             };
-            if self.partial.is_none() && frame.push_payload(&parts) {
+            let credit = self.credit_behind(first);
+            let total = parts.iter().map(|part| part.len()).sum::<usize>();
+            let leaves_room = credit == 0 || total + PAYLOAD_OVERHEAD + credit <= frame.remaining();
+            if self.partial.is_none() && leaves_room && frame.push_payload(&parts) {
                 self.pop().map(&mut *written);
                 continue;
             }
-            let total = parts.iter().map(|part| part.len()).sum::<usize>();
-            let room = frame.remaining().saturating_sub(CHUNK_OVERHEAD);
+            let room = frame.remaining().saturating_sub(CHUNK_OVERHEAD + credit);
             let partial = match self.partial {
                 Some(partial) if partial.sent == partial.allowed => return Stop::Blocked,
                 Some(_) if room == 0 => return Stop::FrameFull,
@@ -372,6 +394,12 @@ impl Flow {
             if left == 0 {
                 starts.left += 1;
                 self.pop().map(&mut *written);
+                if credit > 0
+                    && let Some(payload) = self.messages.front().and_then(Queued::payload)
+                    && frame.push_payload(&payload.encoded_parts())
+                {
+                    self.pop().map(&mut *written);
+                }
                 return Stop::Yielded;
             }
         }

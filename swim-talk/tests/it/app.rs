@@ -32,6 +32,8 @@ pub(crate) struct App {
     pub(crate) handling_of: Option<fn(&Bytes) -> Duration>,
     /// Body of all responses, instead of an echo.
     pub(crate) response: Option<Bytes>,
+    /// Whether the handler responds with an empty stream.
+    pub(crate) ends_streams: bool,
     /// Why the handler rejects all requests.
     pub(crate) busy: Option<&'static str>,
     /// The error with which the handler fails at once.
@@ -66,6 +68,7 @@ impl App {
             handling: Duration::ZERO,
             handling_of: None,
             response: None,
+            ends_streams: false,
             busy: None,
             failure: None,
             is_refused: None,
@@ -158,6 +161,7 @@ impl App {
         let is_open = self.talk.is_open(request);
         let answer = match self.busy {
             Some(why) => RawResponse::Fault(CallError::new(CallErrorKind::Busy, why)),
+            None if self.ends_streams => RawResponse::End,
             None => failure.map_or(RawResponse::Last(body), |kind| RawResponse::Fault(kind.into())),
         };
         let sent = self.talk.answer(now, request, answer);

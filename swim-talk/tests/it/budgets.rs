@@ -158,3 +158,20 @@ fn a_short_message_reaches_an_idle_member_while_the_queues_to_others_are_full() 
     run(&mut cluster, ms(200));
     assert_eq!(cluster.app(nodes[1]).bodies(), ["short"]);
 }
+
+#[test]
+fn the_first_credit_arrives_with_its_request_while_another_topic_fills_the_frames() {
+    let (mut cluster, nodes, _) = cluster(7, 2);
+    cluster.open(nodes[1], &[ROWS], SubscribeOptions::new());
+    run(&mut cluster, ms(3_000));
+    // It responds at once. Without credit, it would take the caller for one that reads no parts.
+    cluster.with(nodes[1], |app, _| app.ends_streams = true);
+    let calls = cluster.with(nodes[0], |app, now| {
+        app.ask(now, Dest::One(id(1)), FILES, bytes(600_000), CallOptions::new());
+        [(); 3].map(|()| app.ask(now, Dest::One(id(1)), ROWS, bytes(100_000), CallOptions::new().in_parts()))
+    });
+    run(&mut cluster, ms(1_000));
+    for call in calls.unwrap() {
+        assert_eq!(cluster.app(nodes[0]).reply(call), Some(&CallEvent::End(id(1))));
+    }
+}
