@@ -125,9 +125,11 @@ impl Calls {
             return self.on_unsent(cx, number, peer, &CallError::new(CallErrorKind::TooLong, &why));
         }
         let queued = if cx.node.member_by_id(peer).is_some() {
-            if let Some(trace) = trace {
+            // A trace fits the protocol's reserve also if its request is refused, and the member would keep it.
+            if let Some(trace) = trace
+                && (peer == cx.id || cx.links.lanes.has_room((peer, lane), topic, payload.size()))
+            {
                 let trace = Payload::new(Header::Trace { call: number, trace }, Bytes::new()).on_topic(topic);
-                // If it does not fit the queue, the request does not, either.
                 let _sent = cx.push(peer, lane, trace);
             }
             cx.push(peer, lane, payload)

@@ -351,6 +351,13 @@ impl Queue {
         self.update_flows(|flow, abandoned| {
             if let Some(at) = flow.request_position(call) {
                 is_removed = flow.remove(at, abandoned).is_some();
+                // The peer would keep its trace, and wait for the request.
+                let before = at.checked_sub(1).and_then(|before| flow.messages().get(before)?.payload());
+                if before
+                    .is_some_and(|it| matches!(it.header, Header::Trace { call: other, .. } if other == call))
+                {
+                    flow.remove(at - 1, abandoned);
+                }
             }
         });
         is_removed
