@@ -140,9 +140,11 @@ impl<T: Transport> Links<T> {
         false
     }
 
-    /// Removes the queued replies to a call that was cancelled.
-    pub(crate) fn withdraw_replies(&mut self, to: MemberId, call: u32) {
+    /// Removes the queued replies to a call that was cancelled. Returns whether there were any.
+    pub(crate) fn withdraw_replies(&mut self, to: MemberId, call: u32) -> bool {
+        let before = self.lanes.queued.total();
         self.withdraw(to, |payload| payload.reply() == Some(call));
+        self.lanes.queued.total() < before
     }
 
     /// Removes the queued messages to a member that match.

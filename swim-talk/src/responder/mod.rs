@@ -446,7 +446,10 @@ impl Responder {
 
     /// Cancels a request of a member, and its replies that are not sent yet. Returns `false` if it is unknown.
     pub(crate) fn on_cancel(&mut self, cx: &mut Context, peer: MemberId, call: u32) -> bool {
-        cx.links.withdraw_replies(peer, call);
+        if cx.links.withdraw_replies(peer, call) {
+            // That makes room without a frame, which would wake them.
+            cx.ready.extend(self.waiting.drain(..));
+        }
         let Some(id) = self.requests.find(peer, call) else { return false };
         self.cancel_request(cx, id);
         true
@@ -496,7 +499,12 @@ impl Responder {
 
     fn remove_request(&mut self, cx: &mut Context, id: u64) -> Option<Box<OpenRequest>> {
         let mut request = self.requests.remove(id)?;
-        cx.ready.extend(request.parts.waiting.take().map(|number| Ready::RoomToAnswer(number, id)));
+        if let Some(number) = request.parts.waiting.take() {
+            let ready = Ready::RoomToAnswer(number, id);
+            // It would take the turn of a handler that still waits.
+            self.waiting.retain(|&other| other != ready);
+            cx.ready.push(ready);
+        }
         if request.has_response {
             for lane in Lane::ALL {
                 self.unsent.remove(&(request.peer, lane, request.topic.raw(), id));

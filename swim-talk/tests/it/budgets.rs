@@ -175,3 +175,23 @@ fn the_first_credit_arrives_with_its_request_while_another_topic_fills_the_frame
         assert_eq!(cluster.app(nodes[0]).reply(call), Some(&CallEvent::End(id(1))));
     }
 }
+
+#[test]
+fn a_handler_that_waits_for_the_queue_is_woken_when_cancelled_calls_empty_it() {
+    let (mut cluster, nodes, _) = cluster(8, 2);
+    let inbox = serve(&mut cluster, nodes[1]);
+    let calls =
+        [(); 8].map(|()| cluster.ask(nodes[0], Dest::One(id(1)), ROWS, "all", CallOptions::new().in_parts()));
+    run(&mut cluster, ms(200));
+    let requests = calls.map(|_| next_request(&mut cluster, nodes[1], inbox));
+    cluster.network.set_stream_bandwidth(Some(100_000));
+    let waits = cluster.with(nodes[1], |app, now| {
+        fill_with_parts(app, now, requests[0]);
+        requests.map(|request| app.talk.wait_to_answer(request.id()))
+    });
+    for &call in &calls[..7] {
+        cluster.with(nodes[0], |app, now| app.talk.cancel(now, call));
+    }
+    run(&mut cluster, ms(200));
+    assert!(cluster.app(nodes[1]).named.contains(&waits.unwrap()[7]));
+}
