@@ -456,13 +456,10 @@ impl Launch {
         run: Start<S, Talk>,
         carry: Carry<Talk>,
     ) -> Result<S, Error> {
-        self.start(
-            Talk::new(node, config)?,
-            crate::talk::options(),
-            Some(Talk::leave_without_serving),
-            run,
-            carry,
-        )
+        let talk = Talk::new(node, config)?;
+        let mut options = crate::talk::options();
+        options.limits = options.limits.with_room_for(config.max_links);
+        self.start(talk, options, Some(Talk::leave_without_serving), run, carry)
     }
 
     fn start<S, M>(

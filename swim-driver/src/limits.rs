@@ -38,6 +38,12 @@ impl Default for Limits {
 }
 
 impl Limits {
+    /// Raises the number of streams to what so many links need: as many again for links that are closing, and those of a node.
+    #[cfg(feature = "talk")]
+    pub(crate) fn with_room_for(self, links: usize) -> Self {
+        Self { streams: self.streams.max(2 * links + Self::default().streams), ..self }
+    }
+
     /// Reserves an eighth of all streams, and at least one, for those that are dialled.
     pub(crate) fn can_accept(&self, accepted: usize) -> bool {
         accepted < self.streams.saturating_sub((self.streams / 8).max(1))
@@ -162,6 +168,18 @@ mod tests {
     use swim_core::{Config, REGISTER_BYTES_MAX};
 
     use super::*;
+
+    #[cfg(feature = "talk")]
+    #[test]
+    fn all_links_can_be_accepted_and_the_default_number_needs_no_more_streams() {
+        for links in [8, 256] {
+            assert_eq!(Limits::for_links().with_room_for(links), Limits::for_links());
+        }
+        for links in [257, 640, 4_096] {
+            let limits = Limits::for_links().with_room_for(links);
+            assert!(limits.can_accept(links + Limits::default().streams), "{links} links");
+        }
+    }
 
     #[test]
     fn the_default_limits_exceed_what_a_node_can_use() {

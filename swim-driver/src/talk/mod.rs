@@ -58,6 +58,9 @@ impl Limits {
 
 /// Returns the options for a [`Talk`]: the [limits for links](Limits::for_links), and it leaves the cluster when its
 /// last handle is dropped.
+///
+/// They suit a [`max_links`](swim_talk::TalkConfig::max_links) of up to 256. For more, set [`Limits::streams`] to twice that plus
+/// 64, as the builder does.
 #[must_use]
 pub fn options() -> Options<Talk> {
     Options { limits: Limits::for_links(), farewell: Some(Talk::leave) }
