@@ -115,7 +115,17 @@ enum Command {
         #[arg(long)]
         check: bool,
     },
-    /// Run one member for `round-trips` and `throughput` until the standard input ends
+    /// Fail if the thirtieth streamed response reaches less than 80 % of TCP, or if four of them displace a message
+    Streams {
+        /// Host that sends, as NAMESPACE=IP
+        host: FarHost,
+        /// Further servers to measure: bench/earlier.rs, built with earlier releases
+        servers: Vec<PathBuf>,
+        /// Measure the third response and fewer messages, and accept any rate
+        #[arg(long)]
+        quick: bool,
+    },
+    /// Run one member for `round-trips`, `throughput` and `streams` until the standard input ends
     #[command(hide = true)]
     FarMember { name: String, addr: SocketAddr, seeds: Vec<SocketAddr> },
     /// Run one member for the parts `exits`, `silence`, `spread` and `busy` until it is killed
@@ -140,6 +150,9 @@ pub fn run() -> ExitCode {
         Command::Foca { addr, seed, size } => programs::run_foca(addr, seed, size),
         Command::RoundTrips { short, long } => return exit_code(link::round_trips::compare(&short, &long)),
         Command::Throughput { host, check } => return exit_code(link::throughput::compare(&host, check)),
+        Command::Streams { host, servers, quick } => {
+            return exit_code(link::streams::check(&host, servers, quick));
+        }
         Command::FarMember { name, addr, seeds } => {
             return exit_code(link::run_far_member(&name, addr, &seeds));
         }

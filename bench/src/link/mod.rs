@@ -4,11 +4,14 @@
 
 mod program;
 pub(crate) mod round_trips;
+mod server;
+pub(crate) mod streams;
 pub(crate) mod throughput;
 
 use std::env;
 use std::io::{self, Read as _, Write as _};
 use std::net::{IpAddr, SocketAddr, TcpListener, TcpStream};
+use std::path::Path;
 use std::process::{self, Child, Command, Stdio};
 use std::str::FromStr;
 use std::thread;
@@ -19,6 +22,7 @@ use adapter_tokio::{Config, Error, Handle};
 use swim_codec::Suite;
 use tokio::runtime::Builder;
 
+use self::server::CHUNK;
 use crate::figures::median;
 use crate::swim::keyring;
 
@@ -27,8 +31,6 @@ const FIRST_PORT: u16 = 7001;
 const PLAIN_OFFSET: u16 = 100;
 /// Maximum time of any wait for the far side.
 const TIMEOUT: Duration = Duration::from_secs(60);
-/// Length of a part, a message or a write.
-const CHUNK: usize = 64 << 10;
 
 type Outcome<T> = Result<T, Box<dyn std::error::Error + Send + Sync>>;
 
@@ -55,13 +57,18 @@ struct FarMembers {
 }
 
 impl FarMembers {
-    #[allow(clippy::disallowed_methods, reason = "the far members form their cluster in real time")]
     fn start(host: &FarHost, names: &[&str]) -> io::Result<Self> {
+        Self::start_with(&env::current_exe()?, host, names)
+    }
+
+    /// Starts them with a program that has the command `far-member`.
+    #[allow(clippy::disallowed_methods, reason = "the far members form their cluster in real time")]
+    fn start_with(executable: &Path, host: &FarHost, names: &[&str]) -> io::Result<Self> {
         let mut far = Self { children: Vec::new(), addrs: Vec::new() };
         for (port, name) in (FIRST_PORT..).zip(names) {
             far.addrs.push(SocketAddr::new(host.ip, port));
             let mut command = Command::new("ip");
-            command.args(["netns", "exec", &host.namespace]).arg(env::current_exe()?);
+            command.args(["netns", "exec", &host.namespace]).arg(executable);
             command.args(["far-member", name]).args(far.addrs.iter().rev().map(ToString::to_string));
             far.children.push(command.stdin(Stdio::piped()).spawn()?);
         }
@@ -75,9 +82,18 @@ impl FarMembers {
         settings: (Config, TalkConfig),
         program: impl AsyncFnOnce(Handle<Talk>) -> Outcome<T>,
     ) -> Outcome<T> {
+        self.run_near_within(TIMEOUT, settings, program)
+    }
+
+    fn run_near_within<T>(
+        &self,
+        timeout: Duration,
+        settings: (Config, TalkConfig),
+        program: impl AsyncFnOnce(Handle<Talk>) -> Outcome<T>,
+    ) -> Outcome<T> {
         Builder::new_current_thread().enable_all().build()?.block_on(async {
             let near = start_member(program::NEAR, "0.0.0.0:0", &self.addrs, settings)?;
-            let outcome = near.timeout(TIMEOUT, program(near.clone())).await;
+            let outcome = near.timeout(timeout, program(near.clone())).await;
             near.abort();
             outcome?
         })

@@ -7,6 +7,7 @@ use adapter_tokio::talk::{
     Bytes, CallError, CallOptions, Dest, LockConfig, Locks, Raw, Responses, Talk, Topic, TypedCallEvent,
 };
 
+use super::server::{self, DOWNLOAD};
 use super::{CHUNK, Outcome};
 
 pub(super) const NEAR: &str = "near";
@@ -19,8 +20,6 @@ pub(super) const SETTLING_TIME: Duration = Duration::from_secs(5);
 const ECHO: Topic<(), ()> = Topic::new("echo");
 const SET_TAG: Topic<(), ()> = Topic::new("set-tag");
 const EXIT: Topic<(), ()> = Topic::new("exit");
-/// Responds with as many parts as the request says, in decimal digits.
-const DOWNLOAD: Topic<Bytes, Bytes, Raw> = Topic::new("download");
 /// Publishes on [`FEED`] until the call is cancelled.
 pub(super) const START_FEED: Topic<(), ()> = Topic::new("start-feed");
 pub(super) const FEED: Topic<Bytes, (), Raw> = Topic::new("feed");
@@ -51,13 +50,7 @@ pub(super) fn serve(member: &Handle<Talk>, exit: impl Fn() + Send + Sync + 'stat
         exit();
         std::future::pending()
     })?;
-    member.serve_many(&DOWNLOAD, 1, |count, mut parts| async move {
-        let part = Bytes::from(vec![7; CHUNK]);
-        for _ in 0..String::from_utf8_lossy(&count).parse::<usize>()? {
-            parts.send(&part).await?;
-        }
-        Ok(())
-    })?;
+    server::serve(member)?;
     let publisher = member.clone();
     member.serve(&START_FEED, 1, move |(), _| {
         let (publisher, message) = (publisher.clone(), Bytes::from(vec![7; CHUNK]));

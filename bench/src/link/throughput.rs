@@ -13,7 +13,7 @@ use crate::figures::{Table, median};
 const RUNS: usize = 5;
 /// Duration of a run, from its first byte. It includes the slow start of a new connection.
 const DURATION: Duration = Duration::from_secs(10);
-const SERVER: &str = FAR[0];
+pub(super) const SERVER: &str = FAR[0];
 
 #[derive(Clone, Copy)]
 enum Transfer {
@@ -89,7 +89,7 @@ impl Meter {
     }
 }
 
-fn read_plain(far: &FarMembers) -> Outcome<f64> {
+pub(super) fn read_plain(far: &FarMembers) -> Outcome<f64> {
     let (mut stream, mut buffer, mut meter) = (far.connect()?, vec![0; CHUNK], Meter::default());
     stream.write_all(&u64::MAX.to_be_bytes())?;
     loop {
@@ -100,7 +100,7 @@ fn read_plain(far: &FarMembers) -> Outcome<f64> {
     }
 }
 
-async fn read_parts(near: Handle<Talk>) -> Outcome<f64> {
+pub(super) async fn read_parts(near: Handle<Talk>) -> Outcome<f64> {
     let (mut parts, mut meter) = (program::download(&near, SERVER, usize::MAX), Meter::default());
     while let Some(len) = program::next_part(&mut parts).await? {
         if let Some(rate) = meter.add(len) {
