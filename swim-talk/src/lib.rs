@@ -133,6 +133,30 @@ macro_rules! violated {
     };
 }
 
+/// Sorts all fields of a struct, so that a new one cannot be left out of the tests in `talk/repetitions.rs`.
+///
+/// * `returns`: reservations, queues and indexes, which are as before once all work has ended;
+/// * `each`: collections whose elements have such fields, and whose length may change;
+/// * `stays`: settings, counters and bounded histories.
+macro_rules! budgets {
+    ($type:ident {
+        returns: [$($returns:ident),* $(,)?],
+        $(each: [$($each:ident),*],)?
+        stays: [$($stays:ident),* $(,)?] $(,)?
+    }) => {
+        #[cfg(test)]
+        impl $crate::audit::Audit for $type {
+            fn audit(&self, path: &str, sizes: &mut $crate::audit::Sizes) {
+                let Self { $($returns,)* $($($each,)*)? $($stays: _,)* } = self;
+                $($crate::audit::Audit::audit($returns, &alloc::format!("{path}.{}", stringify!($returns)), sizes);)*
+                $($($crate::audit::Elements::audit_each($each, &alloc::format!("{path}.{}", stringify!($each)), sizes);)*)?
+            }
+        }
+    };
+}
+
+#[cfg(test)]
+mod audit;
 mod broadcast;
 mod call_error;
 mod calls;

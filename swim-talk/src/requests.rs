@@ -26,6 +26,8 @@ pub(crate) struct Requests {
     deadlines: BTreeSet<(Instant, u64)>,
 }
 
+budgets!(Requests { returns: [all, by_call, per_member, deadlines], stays: [] });
+
 pub(crate) struct OpenRequest {
     /// The caller.
     pub(crate) from: MemberId,

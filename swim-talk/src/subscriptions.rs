@@ -68,6 +68,8 @@ pub(crate) struct Subscriptions {
     cache: BTreeMap<TopicKey, Cached>,
 }
 
+budgets!(Subscriptions { returns: [local], stays: [cache] });
+
 /// Numbers of inboxes with a topic.
 #[derive(Clone, Copy, Default)]
 struct LocalTopic {

@@ -49,6 +49,9 @@ pub(crate) struct Broadcasts {
     before_join: u64,
 }
 
+// `numbering` and `sync` have bounded histories.
+budgets!(Broadcasts { returns: [store], stays: [started, numbering, sync, before_join] });
+
 impl Broadcasts {
     pub(crate) fn new(now: Instant) -> Self {
         Self {

@@ -44,6 +44,12 @@ pub(super) struct Store {
     deadlines: BTreeSet<(Instant, StoreDeadline)>,
 }
 
+// `origins` is a bounded history, with its `deadlines`.
+budgets!(Store {
+    returns: [all, bytes, undelivered, announced],
+    stays: [origins, forgotten_until, deadlines]
+});
+
 struct Announced {
     last: u64,
     /// Time until which later runs of the sender wait for it. The member that has announced it may have gone.

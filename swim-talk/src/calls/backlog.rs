@@ -31,6 +31,8 @@ pub(super) struct Backlog {
     deadlines: BTreeSet<(Instant, Service)>,
 }
 
+budgets!(Backlog { returns: [services, deadlines], stays: [] });
+
 #[cfg_attr(test, derive(Clone))]
 struct Waiting {
     /// Numbers of the attempts, which rise in this order until they wrap around.

@@ -55,6 +55,8 @@ pub(crate) struct Balance {
     messages: u64,
 }
 
+budgets!(Balance { returns: [], each: [handlers], stays: [messages] });
+
 /// Statistics of one member and topic.
 #[derive(Clone, Copy, Default)]
 struct Handler {
@@ -76,6 +78,11 @@ struct Handler {
     /// Number of the last message that the member has got; 0 for none.
     last_message: u64,
 }
+
+budgets!(Handler {
+    returns: [open, slots],
+    stays: [load, fastest, mean, last_request, last_response, owes_since, no_handler, last_message]
+});
 
 /// A member that receives a topic.
 #[derive(Clone, Copy)]

@@ -74,6 +74,12 @@ pub(crate) struct Calls {
     next_review: Option<Instant>,
 }
 
+// `policies` and `cancellations` are bounded histories.
+budgets!(Calls {
+    returns: [table, balance, offers, next_review],
+    stays: [policies, cancellations, is_draining]
+});
+
 /// The program's side.
 impl Calls {
     pub(crate) fn new(epoch: Epoch) -> Self {

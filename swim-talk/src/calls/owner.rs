@@ -34,6 +34,8 @@ pub(super) struct Holds {
     ends: BTreeSet<(Instant, Shard)>,
 }
 
+budgets!(Holds { returns: [by_shard, ends], stays: [] });
+
 #[cfg_attr(test, derive(Clone))]
 struct Hold {
     until: Instant,

@@ -28,6 +28,8 @@ pub(super) struct Slots {
     total: Option<u16>,
 }
 
+budgets!(Slots { returns: [open], stays: [share, pipeline, total] });
+
 /// The slots of a member that this caller may use.
 #[derive(Clone, Copy)]
 enum Share {

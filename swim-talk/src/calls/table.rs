@@ -35,6 +35,8 @@ pub(super) struct CallTable {
     pub(super) index: Index,
 }
 
+budgets!(CallTable { returns: [all, reserved_growth, index], stays: [last_number] });
+
 /// The open calls, by what can end their wait.
 #[derive(Default)]
 #[cfg_attr(test, derive(Clone))]
@@ -56,6 +58,22 @@ pub(super) struct Index {
     /// Attempts in `Paused`, by the ends of their pauses.
     paused: BTreeSet<(Instant, u32)>,
 }
+
+budgets!(Index {
+    returns: [
+        deadlines,
+        forwarded,
+        attempts,
+        streams,
+        before_join,
+        awaiting_handler,
+        holds,
+        unbound,
+        backlog,
+        paused
+    ],
+    stays: []
+});
 
 /// Changes.
 impl CallTable {

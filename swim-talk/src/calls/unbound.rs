@@ -67,6 +67,8 @@ pub(super) struct Unbound {
     next_retry: Instant,
 }
 
+budgets!(Unbound { returns: [groups, changed], stays: [next_retry] });
+
 impl Unbound {
     pub(super) fn is_empty(&self) -> bool {
         self.groups.is_empty()

@@ -224,6 +224,8 @@ pub(super) struct LateReads {
     closing_until: Instant,
 }
 
+budgets!(LateReads { returns: [all, next], stays: [closing_until] });
+
 #[derive(Clone, Copy)]
 struct LateRead {
     read: Position,

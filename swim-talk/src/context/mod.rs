@@ -68,6 +68,26 @@ pub(crate) struct Context {
     last_id: u64,
 }
 
+// `discards` and `relays` are bounded caches.
+budgets!(Context {
+    returns: [subscriptions, inboxes, links, schemas, late_reads, ready],
+    stays: [
+        node,
+        id,
+        config,
+        stats,
+        discards,
+        now,
+        started,
+        join,
+        lifecycle,
+        served_while_leaving,
+        relays,
+        warnings,
+        last_id
+    ]
+});
+
 /// The state of the leave, for the parts below it. Only the leave sets it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Lifecycle {

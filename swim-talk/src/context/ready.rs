@@ -49,6 +49,8 @@ pub(crate) struct ReadyQueue {
     old: usize,
 }
 
+budgets!(ReadyQueue { returns: [entries, old], stays: [] });
+
 impl ReadyQueue {
     pub(crate) fn push(&mut self, ready: Ready) {
         self.entries.push_back(ready);

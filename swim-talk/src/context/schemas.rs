@@ -59,6 +59,9 @@ pub(crate) struct Schemas {
     pub(crate) mismatches: VecDeque<(MemberId, TopicId, CodecError)>,
 }
 
+// The others are bounded caches.
+budgets!(Schemas { returns: [requested, held], stays: [own, remote, parsed, compared, sent, mismatches] });
+
 /// The schemas that one process was sent.
 #[derive(Default)]
 struct SentSchemas {

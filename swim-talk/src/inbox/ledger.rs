@@ -27,6 +27,9 @@ pub(super) struct Ledger {
     pub(super) reads: Vec<Read>,
 }
 
+// `accounts` is a bounded history.
+budgets!(Ledger { returns: [backlogs, reads], stays: [topics, accounts, capacity, arrivals] });
+
 #[cfg_attr(test, derive(Clone, Debug))]
 struct Account {
     series: Succession,

@@ -29,6 +29,8 @@ pub(super) struct Losses {
     in_a_row: u32,
 }
 
+budgets!(Losses { returns: [waiting, trailing, due], stays: [last_reported, in_a_row] });
+
 #[derive(Clone, Copy)]
 #[cfg_attr(test, derive(Debug))]
 pub(super) struct Loss {

@@ -47,6 +47,11 @@ pub(super) struct MessageQueue {
     losses: Losses,
 }
 
+budgets!(MessageQueue {
+    returns: [items, used, oversized, jobs, ledger, losses],
+    stays: [options, window, last_order]
+});
+
 #[cfg_attr(test, derive(Clone, Debug))]
 struct Item {
     order: u64,
@@ -59,6 +64,8 @@ pub(super) struct Room {
     pub(super) items: usize,
     pub(super) bytes: usize,
 }
+
+budgets!(Room { returns: [items, bytes], stays: [] });
 
 /// Input.
 impl MessageQueue {

@@ -50,6 +50,13 @@ pub(crate) struct Inboxes {
     encoded_groups: Option<Bytes>,
 }
 
+// `unreported` and `unsubscribed` are bounded histories.
+budgets!(Inboxes {
+    returns: [by_topic],
+    each: [all],
+    stays: [buffer, unreported, unsubscribed, encoded_groups]
+});
+
 /// The messages of one sender's name on one topic to the same receivers. Each of its processes numbers them in a [`series`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Source {

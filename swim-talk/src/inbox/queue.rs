@@ -47,6 +47,20 @@ pub(crate) struct InboxQueue {
     pub(crate) has_ignored_published: bool,
 }
 
+budgets!(InboxQueue {
+    returns: [messages, requests, cancelled, bytes, active, kept],
+    stays: [
+        options,
+        topics,
+        names,
+        last_start,
+        recent_jobs,
+        last_periodic_reads,
+        is_awaited,
+        has_ignored_published
+    ]
+});
+
 /// Input.
 impl InboxQueue {
     pub(super) fn new(topics: &[TopicId], options: SubscribeOptions, window: u64) -> Self {

@@ -104,3 +104,10 @@ impl IndexMut<Budget> for Usage {
         &mut self.0[budget as usize]
     }
 }
+
+#[cfg(test)]
+impl crate::audit::Audit for Usage {
+    fn audit(&self, path: &str, sizes: &mut crate::audit::Sizes) {
+        self.total().audit(path, sizes);
+    }
+}

@@ -66,6 +66,11 @@ pub(crate) struct Lanes {
     pub(crate) last_ticket: Ticket,
 }
 
+budgets!(Lanes {
+    returns: [all, queued, extra_total, extra_per_lane],
+    stays: [has_long_messages, last_ticket]
+});
+
 #[derive(Default)]
 #[cfg_attr(test, derive(Clone, Hash))]
 pub(super) struct LaneState {

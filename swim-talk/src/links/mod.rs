@@ -109,6 +109,11 @@ pub(crate) struct Links<T: Transport = Node> {
     is_flushing: bool,
 }
 
+budgets!(Links {
+    returns: [links, lanes, received, incomplete, writable, commands, deadlines, events, lost, is_flushing],
+    stays: [buffers, addr]
+});
+
 /// A failure that concerns messages.
 #[derive(Debug)]
 pub(crate) enum LinkEvent {

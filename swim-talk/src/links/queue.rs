@@ -330,7 +330,8 @@ impl Queue {
     }
 
     pub(super) fn push_ahead(&mut self, payload: Payload) {
-        self.shared.push_ahead(Queued { content: Content::One(payload), ticket: Ticket::default() });
+        let budget = Budget::of(&payload);
+        self.shared.push_ahead(Queued { content: Content::One(payload), ticket: Ticket::default(), budget });
     }
 
     /// Queues messages again that were written. No message may be partly sent.

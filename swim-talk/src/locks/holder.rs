@@ -61,6 +61,11 @@ pub(super) struct Holder {
     pub(super) lost: u64,
 }
 
+budgets!(Holder {
+    returns: [claims],
+    stays: [run, lease, always_asks, seq, voters, asks_since, changed_at, is_withdrawn, lost]
+});
+
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct OwnClaim {
     name: String,

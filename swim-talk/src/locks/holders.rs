@@ -23,10 +23,14 @@ pub(super) struct Holders {
     review_at: Option<Instant>,
 }
 
+budgets!(Holders { returns: [], each: [groups], stays: [run, review_at] });
+
 struct Group {
     holder: Holder,
     review_at: Option<Instant>,
 }
+
+budgets!(Group { returns: [holder], stays: [review_at] });
 
 impl Holders {
     pub(super) fn new(now: Instant, run: u64, voters: usize, lease: Duration, always_asks: bool) -> Self {

@@ -84,6 +84,23 @@ pub(crate) struct Locks {
     pub(crate) warnings: VecDeque<String>,
 }
 
+budgets!(Locks {
+    returns: [holders, voter, listings],
+    stays: [
+        settings,
+        digest,
+        voters,
+        run,
+        admission,
+        keeps_waiting,
+        record,
+        record_number,
+        listing_review,
+        next_mismatch_warning,
+        warnings
+    ]
+});
+
 /// Which new claims are accepted.
 enum Admission {
     Open,

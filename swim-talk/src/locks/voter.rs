@@ -79,6 +79,11 @@ pub(super) struct Voter {
     queued: usize,
 }
 
+budgets!(Voter {
+    returns: [claimants, locks, queued],
+    stays: [setup, silent_until, recovery, saved, has_write_failed, counter, floor, next_expiry]
+});
+
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 struct Recovery {
     /// For each other voter that has responded, whether its counter was certain.

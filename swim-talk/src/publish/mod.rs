@@ -77,6 +77,12 @@ pub(crate) struct Publisher {
     run: RunBuilder,
 }
 
+// `series` is a bounded history, and `unconfirmed` lists the departed members that may return.
+budgets!(Publisher {
+    returns: [windows, waiting, retry, long_waits],
+    stays: [series, first, unconfirmed, burst, prefix, run]
+});
+
 /// Identifies the messages on a topic to all subscribers, or to one member.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct SeriesKey {

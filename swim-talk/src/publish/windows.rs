@@ -70,6 +70,9 @@ pub(crate) struct Windows {
     epochs: BTreeMap<MemberId, Option<[Epoch; 2]>>,
 }
 
+// A subscriber reports each half window, so less than that may remain.
+budgets!(Windows { returns: [], each: [topics, shared], stays: [epochs] });
+
 #[derive(Default)]
 #[cfg_attr(test, derive(Clone, Debug))]
 struct TopicWindows {
@@ -355,6 +358,22 @@ fn advance(
         && let Some(window) = shared.get_mut(&(member, parent))
     {
         window.unread = window.unread.saturating_sub(more);
+    }
+}
+
+#[cfg(test)]
+impl crate::audit::Audit for TopicWindows {
+    fn audit(&self, path: &str, sizes: &mut crate::audit::Sizes) {
+        let Self { sent: _, total, readers } = self;
+        readers.values().any(|reader| total - reader.read >= WINDOW / 2).audit(path, sizes);
+    }
+}
+
+#[cfg(test)]
+impl crate::audit::Audit for SharedWindow {
+    fn audit(&self, path: &str, sizes: &mut crate::audit::Sizes) {
+        let Self { unread, wait } = self;
+        (*unread >= WINDOW / 2 || *wait != Wait::No).audit(path, sizes);
     }
 }
 

@@ -38,6 +38,8 @@ pub(super) struct Callers {
     next_check: Option<Instant>,
 }
 
+budgets!(Callers { returns: [lines, next_check], stays: [] });
+
 #[derive(Default)]
 struct Line {
     waiting: VecDeque<Waiting>,

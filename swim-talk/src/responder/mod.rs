@@ -68,6 +68,11 @@ pub(crate) struct Responder {
     last_reported: Option<u64>,
 }
 
+budgets!(Responder {
+    returns: [requests, callers, traces, waiting, unsent, abandoned],
+    stays: [last_reported]
+});
+
 /// The program's side.
 impl Responder {
     pub(crate) fn next_delivery(&mut self, cx: &mut Context, inbox: InboxId) -> Option<Delivery> {

@@ -69,6 +69,8 @@ pub(super) struct Fetcher {
     has_joined: bool,
 }
 
+budgets!(Fetcher { returns: [behind, call], stays: [has_joined] });
+
 #[derive(Clone, Copy)]
 struct Retry {
     /// Epoch of the owner when its changes were found missing; `None` if it was not known.
@@ -397,5 +399,12 @@ impl OpenCall {
         }
         self.bytes = 0;
         Some(Fetched::Received(Received::from_response(part, self.to, self.last_version)))
+    }
+}
+
+#[cfg(test)]
+impl crate::audit::Audit for OpenCall {
+    fn audit(&self, path: &str, sizes: &mut crate::audit::Sizes) {
+        true.audit(path, sizes);
     }
 }

@@ -107,6 +107,12 @@ pub(crate) struct Store {
     pub(crate) warnings: VecDeque<String>,
 }
 
+// `copies` has the values, and `handoff` the members that hold them.
+budgets!(Store {
+    returns: [unpublished, fetcher, server, wanted, watches, waiting],
+    stays: [inbox, opened, copies, offers, handoff, compared, warnings]
+});
+
 /// Changes that were not sent to the other members yet.
 #[derive(Default)]
 struct Unpublished {
@@ -121,6 +127,8 @@ struct Unpublished {
     registered: u64,
     next_register: Instant,
 }
+
+budgets!(Unpublished { returns: [keys], stays: [sent, written, next, registered, next_register] });
 
 /// The last comparison of the copies with the registers.
 #[derive(Default)]
@@ -578,3 +586,10 @@ fn is_due(deadline: Option<Instant>, now: Instant) -> bool {
 
 #[cfg(test)]
 mod properties;
+
+#[cfg(test)]
+impl crate::audit::Audit for Wanted {
+    fn audit(&self, path: &str, sizes: &mut crate::audit::Sizes) {
+        true.audit(path, sizes);
+    }
+}

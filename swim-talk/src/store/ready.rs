@@ -41,6 +41,8 @@ pub(super) struct Waiting {
     seen: Progress,
 }
 
+budgets!(Waiting { returns: [numbers], stays: [departed_until, seen] });
+
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 struct Progress {
     updates: u64,

@@ -26,6 +26,8 @@ pub(super) struct Server {
     retry: Option<Instant>,
 }
 
+budgets!(Server { returns: [open, retry], stays: [] });
+
 struct Response {
     request: RequestId,
     /// The state at the time of the request, so that all parts belong together. The values are shared, not copied.

@@ -122,3 +122,11 @@ impl Watches {
         }
     }
 }
+
+#[cfg(test)]
+impl crate::audit::Audit for Watches {
+    fn audit(&self, path: &str, sizes: &mut crate::audit::Sizes) {
+        let Self(all) = self;
+        all.audit(path, sizes);
+    }
+}

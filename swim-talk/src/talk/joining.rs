@@ -46,6 +46,8 @@ pub(super) struct Early {
     pub(super) warnings: Vec<&'static str>,
 }
 
+budgets!(Early { returns: [messages, bytes, retry], stays: [warned, warnings] });
+
 struct EarlyMessage {
     to: OwnedDest,
     topic: TopicId,

@@ -103,6 +103,25 @@ pub struct Talk {
     heard_deaths: u64,
 }
 
+// `losses` stay until a flush reports them.
+budgets!(Talk {
+    returns: [
+        cx,
+        publisher,
+        calls,
+        responder,
+        broadcasts,
+        store,
+        locks,
+        early,
+        flushes,
+        held,
+        notices,
+        next_keepalive
+    ],
+    stays: [losses, own_broadcasts, leaving, members_version, heard_deaths]
+});
+
 // As in earlier releases. Only the conditions of the program lack these traits, and it merely calls those.
 impl core::panic::UnwindSafe for Talk {}
 impl core::panic::RefUnwindSafe for Talk {}
@@ -823,6 +842,9 @@ impl fmt::Debug for Talk {
             .finish_non_exhaustive()
     }
 }
+
+#[cfg(test)]
+mod repetitions;
 
 #[cfg(test)]
 mod tests {

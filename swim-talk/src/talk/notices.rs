@@ -108,6 +108,8 @@ pub(super) struct Notices {
     has_reported_leave: bool,
 }
 
+budgets!(Notices { returns: [claims], stays: [polls, channels_version, saving, has_reported_leave] });
+
 /// The state of the program's write to the voter's file.
 #[derive(Clone, Copy, Default)]
 enum Saving {

@@ -30,6 +30,8 @@ pub(super) struct HeldNumbers {
     next: Option<Instant>,
 }
 
+budgets!(HeldNumbers { returns: [all], stays: [next] });
+
 #[derive(Clone, Copy)]
 struct Held {
     last: Position,

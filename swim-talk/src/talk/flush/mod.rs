@@ -52,6 +52,8 @@ pub(super) struct Flushes {
     reported_until: Option<Instant>,
 }
 
+budgets!(Flushes { returns: [open, ended], stays: [reported_until] });
+
 struct Flush {
     until: Instant,
     goal: Goal,
