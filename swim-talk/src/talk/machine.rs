@@ -6,7 +6,7 @@ use core::time::Duration;
 
 use swim_core::{
     AcceptedLink, Addr, Ban, BanOutcome, ConfigError, Event, Instant, Machine, MemberId, Membership,
-    MetricKind, Metrics, Node, RegisterError, SeedList, SetRegisters, State, StreamId, StreamInput, Transmit,
+    MetricKind, Metrics, Node, RegisterError, SeedList, SetRegisters, StreamId, StreamInput, Transmit,
 };
 
 use super::Talk;
@@ -124,49 +124,6 @@ impl Talk {
     pub(super) fn process_loopback(&mut self, now: Instant) {
         if !self.cx.links.received.is_empty() {
             self.process(now);
-        }
-    }
-
-    fn on_members_changed(&mut self) {
-        for id in self.cx.links.members() {
-            let (is_gone, epoch) = (self.is_gone(id), self.cx.epoch_of(id));
-            let (links, mut cx) = self.cx.split_links();
-            if is_gone {
-                links.remove_member(&mut cx, id);
-                self.calls.remove_member(id);
-            } else if let Some(epoch) = epoch {
-                links.break_older_epochs(&mut cx, id, epoch);
-                links.end_cooldown(&mut cx, id);
-            }
-        }
-        let (links, mut cx) = self.cx.split_links();
-        links.check_addresses(&mut cx);
-        self.calls.on_members_changed(&mut self.cx);
-        self.publisher.on_members_changed(&self.cx);
-        self.losses.on_members_changed(&self.cx);
-        let stranded = self.own_broadcasts.on_members_changed(&self.cx);
-        if stranded > 0 {
-            let evicted = stranded - self.broadcasts.send_last(&mut self.cx, stranded);
-            self.losses.on_broadcast_alone(&self.cx, evicted);
-            self.on_rerouted();
-        }
-        if let Some(locks) = &mut self.locks {
-            locks.on_members_changed(&mut self.cx);
-        }
-        self.broadcasts.start_sync(&mut self.cx);
-    }
-
-    /// Returns whether the links to a member are to be dropped. One that has left still answers requests, and closes them itself.
-    fn is_gone(&self, id: MemberId) -> bool {
-        let linked = self.cx.links.epoch_of(id);
-        match self.cx.node.member_by_id(id) {
-            None => linked.is_none(),
-            Some(member) if member.state() != State::Dead => false,
-            // A link may show that the member has restarted before the node knows it.
-            Some(member) if linked > Some(member.epoch()) => false,
-            Some(_) if self.cx.node.is_banned(id) => true,
-            // Likewise that it still runs, as after a partition. If it does not refute its death, the link closes as an idle one.
-            Some(member) => !self.cx.links.has_opened_after(id, member.epoch(), member.since()),
         }
     }
 

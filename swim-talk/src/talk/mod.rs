@@ -47,6 +47,7 @@ mod locks;
 mod long;
 mod machine;
 mod overtaking;
+mod per_member;
 
 use self::flush::{Flushes, Losses, OwnBroadcasts};
 use self::joining::Early;

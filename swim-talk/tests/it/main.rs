@@ -25,6 +25,7 @@ mod origins;
 mod own_loop;
 mod owners;
 mod parts;
+mod per_member;
 mod prefixes;
 mod properties;
 mod recorded;

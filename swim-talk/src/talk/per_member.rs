@@ -1,0 +1,112 @@
+//! State about other members, and when it ends.
+//!
+//! A name outlives its processes, so each entry either names its epoch, or is about the name on purpose. The parts learn of each
+//! change in [`Talk::on_members_changed`], and compare their entries with the node's table. A restart or a failure also breaks
+//! the member's links, which they learn from a [`LinkEvent`](crate::links::LinkEvent). The store compares its copies in its next
+//! turn.
+//!
+//! A test compares these tables with the fields of this crate and of the driver. A *return* is one in the same epoch.
+//!
+//! # State of a process
+//!
+//! | state | restart | return | failure or leave | end of the tombstone |
+//! |---|---|---|---|---|
+//! | `Lanes::all` | links break, and replies are dropped | dialled again | dropped; a leaving member closes them | – |
+//! | `Context::relays` | void | kept for its minute | kept for its minute | void ¹ |
+//! | `Schemas::sent` | void | sent again | dropped with the links | void ¹ |
+//! | `Windows::epochs`, `Windows::shared`, `TopicWindows::readers` | dropped | start again | dropped | – |
+//! | `SentSeries::firsts` | replaced | kept, so that it counts what it has missed | kept | dropped |
+//! | `Publisher::unconfirmed` | sent to the new process | sent | kept | dropped |
+//! | `Ledger::backlogs`, `InboxQueue::active` | kept until the program has read or answered | the same | the same | the same |
+//! | `LateReads::all` | no longer sent | kept | expires in 13 s | – |
+//! | `HeldNumbers::all` | applied before the next message | kept | applied | – |
+//! | `Requests::by_call`, `Requests::per_member`, `Responder::unsent`, `Index::forwarded` | end with their link | – | the same | – |
+//! | `Responder::traces` | void: each process has other call numbers | kept | kept | void ¹ |
+//! | `Line::waiting`, `Line::offers` | end with the links | – | the same | – |
+//! | `Index::attempts`, `Index::streams` | `Lost`, or repeated | – | the same | – |
+//! | `Backlog::services`, `Backlog::deadlines` | sent to the new process | – | routed again | – |
+//! | `CrashLimit::asked` | counts as a crash | counts no longer | a seen exit counts | ends with its call |
+//! | `Cancellations::kept` | dropped | sent again | kept until the deadline | the same |
+//! | `Links::lost`, `Losses::by_member`, `Lost::by_member` | reported for 30 s | kept until a flush | a leave drops it | dropped |
+//! | `Store::all`, `Store::undelivered`, `Store::announced`, `SyncState::fetched` | by epoch; expire in 10 min | the same | the same | – |
+//! | `Store::origins`, `Inboxes::unsubscribed` | by epoch, so that nothing is delivered or counted twice | kept | kept | kept ¹ |
+//! | `Copies::entries` | replaced by the new run, or dropped | live again | departed | dropped after `keep_departed` |
+//! | `Fetcher::behind` | a refusal ends | kept | ends after its attempts | – |
+//! | `Handoff::holders`, `Handoff::leaving` | asked again | asked again | dropped | – |
+//! | `Handoff::confirmed_by` | void | kept | kept | replaced by the next change |
+//! | `StoresWait::missing` | awaits the new run | – | dropped | – |
+//! | `Voter::claimants`, `Lock::queue` | by epoch; expire by time alone, for safety | the same | released by a leave | – |
+//!
+//! # State of a name
+//!
+//! | state | why it outlives a process | failure or leave | end of the tombstone |
+//! |---|---|---|---|
+//! | `Publisher::series` | a number is never used twice for a reader that may return | kept | kept ¹ |
+//! | `Ledger::accounts` | it orders the processes of a sender, and rejects late messages | kept | kept ¹ |
+//! | `Losses::waiting`, `Losses::trailing`, `Losses::due`, `Watch::unread`, `Watch::turns`, `Schemas::mismatches` | the program has yet to read it | kept | kept |
+//! | `Inboxes::unreported` | it only hastens a report | kept | kept ¹ |
+//! | `Balance::handlers`, `CircuitBreaker::members` | a restart seldom changes how a worker performs, and the next calls correct it | dropped after a failure | kept ¹ |
+//! | `Discards::totals` | the log counts by name | kept | kept ¹ |
+//! | `Offers::ignored` | the owner itself has the latest values | dropped | – |
+//! | `Locks::voters` | the voters are a setting | marked unreachable | kept |
+//! | `Receivers::members`, `Receivers::failed`, `Receivers::silent_servers`, `Changes::known` | derived from the table after each change | – | – |
+//!
+//! ¹ Until the map reaches its limit, which evicts old entries.
+//!
+//! # State of one operation
+//!
+//! These end with their call or flush: `Call::lost`, `Call::parts`, `AnyMember::tried`, `Owner::tried`, `Filter::among`,
+//! `Group::among`, `Group::except`, `OpenCall::owners`, `Response::updates`.
+//!
+//! These end with one input: `Calls::offers`, `Copies::changes`, `Comparison::wanted`, `Comparison::ahead`, `Review::unconfirmed`,
+//! `Step::verdicts`, `Changed::runs`.
+
+use swim_core::{MemberId, State};
+
+use super::Talk;
+
+impl Talk {
+    /// Tells each part that a member has joined, restarted, returned, failed or left, was forgotten, or has changed a register.
+    pub(super) fn on_members_changed(&mut self) {
+        for id in self.cx.links.members() {
+            let (is_gone, epoch) = (self.is_gone(id), self.cx.epoch_of(id));
+            let (links, mut cx) = self.cx.split_links();
+            if is_gone {
+                links.remove_member(&mut cx, id);
+                self.calls.remove_member(id);
+            } else if let Some(epoch) = epoch {
+                links.break_older_epochs(&mut cx, id, epoch);
+                links.end_cooldown(&mut cx, id);
+            }
+        }
+        let (links, mut cx) = self.cx.split_links();
+        links.check_addresses(&mut cx);
+        self.calls.on_members_changed(&mut self.cx);
+        self.publisher.on_members_changed(&self.cx);
+        self.losses.on_members_changed(&self.cx);
+        let stranded = self.own_broadcasts.on_members_changed(&self.cx);
+        if stranded > 0 {
+            let evicted = stranded - self.broadcasts.send_last(&mut self.cx, stranded);
+            self.losses.on_broadcast_alone(&self.cx, evicted);
+            self.on_rerouted();
+        }
+        if let Some(locks) = &mut self.locks {
+            locks.on_members_changed(&mut self.cx);
+        }
+        self.broadcasts.start_sync(&mut self.cx);
+    }
+
+    /// Returns whether the links to a member are to be dropped. One that has left still answers requests, and closes them itself.
+    fn is_gone(&self, id: MemberId) -> bool {
+        let linked = self.cx.links.epoch_of(id);
+        match self.cx.node.member_by_id(id) {
+            None => linked.is_none(),
+            Some(member) if member.state() != State::Dead => false,
+            // A link may show that the member has restarted before the node knows it.
+            Some(member) if linked > Some(member.epoch()) => false,
+            Some(_) if self.cx.node.is_banned(id) => true,
+            // Likewise that it still runs, as after a partition. If it does not refute its death, the link closes as an idle one.
+            Some(member) => !self.cx.links.has_opened_after(id, member.epoch(), member.since()),
+        }
+    }
+}
