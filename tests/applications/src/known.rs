@@ -112,12 +112,30 @@ pub const SWITCHES: &[Switch] = &[
     },
     Switch {
         name: "N11",
-        fault: "A forwarded message to selected members overtakes a long one that fills the send queue.",
+        fault: "A message to selected members overtakes one that takes other forwarders, or none.",
         laws: &[Law::Order],
         trigger: Trigger::Pair(|facts, _, pair| {
             let is_selected =
                 |message: &&Message| matches!(message.how, Some(How::Tell(Some(To::Matching | To::Nearest))));
-            facts.has_forwarders() && pair.iter().all(is_selected) && facts.history.bytes_sent() > 2e6
+            // The routes differ if a send queue is full, or if the receivers change.
+            let is_near = |at: f64| pair.iter().any(|message| (message.began - at).abs() < facts.settle);
+            let has_other_receivers = facts.history.inboxes.iter().any(|inbox| {
+                is_near(inbox.opened)
+                    || inbox.closed.or(facts.process(inbox.process).ending).is_some_and(is_near)
+            });
+            facts.has_forwarders()
+                && pair.iter().all(is_selected)
+                && (facts.history.bytes_sent() > 2e6 || has_other_receivers)
+        }),
+    },
+    Switch {
+        name: "N12",
+        fault: "A sender that was declared dead replaces all its connections, and the new one overtakes the old one.",
+        laws: &[Law::Order],
+        trigger: Trigger::Pair(|facts, _, [first, second]| {
+            let sender = facts.name(first.process);
+            first.topic != second.topic
+                && facts.history.processes.iter().any(|other| other.declared_dead.contains(sender))
         }),
     },
     Switch {
@@ -129,56 +147,6 @@ pub const SWITCHES: &[Switch] = &[
                 matches!(reply, Reply::Error { from: Some(member), kind, .. }
                     if kind == "Refused" && facts.member(member).end == Some(End::Return))
             })
-        }),
-    },
-    Switch {
-        name: "L9",
-        fault: "A message of a compatible type is unreadable if its sender has left, or is reached through a relay.",
-        laws: &[Law::Readable],
-        trigger: Trigger::Inbox(|facts, inbox, _| {
-            let own = facts.member(facts.name(inbox.process)).newer_types;
-            // A service has one counter for all senders and callers.
-            let senders = facts.history.messages.iter().map(|message| message.process);
-            senders.chain(facts.history.calls.iter().map(|call| call.process)).any(|sender| {
-                let is_away = !facts.stays(sender) || !facts.is_calm();
-                is_away && facts.member(facts.name(sender)).newer_types != own
-            })
-        }),
-    },
-    Switch {
-        name: "R7",
-        fault: "A seed that has not joined completes the join of another member.",
-        laws: &[Law::Accepted, Law::Accounted, Law::Lossless, Law::Durable, Law::Current, Law::Answered],
-        trigger: Trigger::Process(|facts, process, time| {
-            let (own, seeds) = (facts.process(process), facts.plan.seed_names());
-            let is_seed = |name| seeds.contains(name) || facts.member(&own.name).state_file;
-            let mut others =
-                facts.history.processes.iter().filter(|it| it.name != own.name && is_seed(&it.name));
-            time < own.started + facts.settle
-                && others.any(|seed| (seed.started - own.started).abs() < facts.settle)
-        }),
-    },
-    Switch {
-        name: "B2",
-        fault: "Streamed responses fill the send queue, and displace messages.",
-        laws: &[Law::Lossless],
-        trigger: Trigger::Process(|facts, process, _| {
-            let mut inboxes = facts.history.inboxes.iter().filter(|inbox| inbox.process == process);
-            inboxes
-                .any(|inbox| inbox.service().is_some_and(|it| it.streams() && it.parts * it.bytes > 500_000))
-        }),
-    },
-    Switch {
-        name: "R4",
-        fault: "The confirmation of key-values by a holder outlives its restart.",
-        laws: &[Law::Durable],
-        trigger: Trigger::Write(|facts, write| {
-            let mut holders =
-                facts.history.processes.iter().enumerate().filter(|(_, it)| it.store_opened.is_some());
-            matches!(write.place, Place::Key { .. })
-                && holders.any(|(holder, it)| {
-                    is_rerun(facts, holder) && holder != write.process && it.started > write.at
-                })
         }),
     },
     Switch {
@@ -196,20 +164,6 @@ pub const SWITCHES: &[Switch] = &[
                     later.any(|it| {
                         is_rewrite(it) && flush.result.as_ref().is_some_and(|(end, _)| it.at <= *end)
                     })
-                })
-        }),
-    },
-    Switch {
-        name: "L6",
-        fault: "A member that is about to leave confirms a write to a channel, and takes it along.",
-        laws: &[Law::Durable],
-        trigger: Trigger::Write(|facts, write| {
-            let mut others =
-                facts.history.processes.iter().enumerate().filter(|(other, _)| *other != write.process);
-            matches!(write.place, Place::Channel(_))
-                && others.any(|(_, it)| {
-                    it.ended > Some(write.at)
-                        && it.ending < facts.process(write.process).ended.map(|at| at + facts.settle)
                 })
         }),
     },
@@ -249,64 +203,4 @@ pub const SWITCHES: &[Switch] = &[
         laws: &[Law::Replaced],
         trigger: Trigger::Call(|facts, _| facts.history.inboxes.iter().any(|inbox| inbox.closed.is_some())),
     },
-    Switch {
-        name: "R8",
-        fault: "A call to an owner does not try a member again that has had no handler.",
-        laws: &[Law::Answered],
-        trigger: Trigger::Call(|_, call| call.step.to == Some(To::Owner) && has_kept_trying(call)),
-    },
-    Switch {
-        name: "R9",
-        fault: "A call to a named member does not wait for its handler.",
-        laws: &[Law::Answered],
-        trigger: Trigger::Call(|_, call| matches!(call.step.to, Some(To::Named(_))) && has_kept_trying(call)),
-    },
-    Switch {
-        name: "B4",
-        fault: "A long request of `ask_many` fills the send queue, which drops its first credit.",
-        laws: &[Law::Answered],
-        trigger: Trigger::Call(|_, call| call.step.ask_many && call.step.bytes > 4_000_000),
-    },
-    Switch {
-        name: "B1",
-        fault: "Finished streams keep the budget for the growth of windows.",
-        laws: &[Law::Steady],
-        trigger: Trigger::Call(|_, call| call.step.ask_many),
-    },
-    Switch {
-        name: "B3",
-        fault: "Long messages fill all send queues, which drop the messages of locks and of backpressure.",
-        laws: &[Law::Kept, Law::Granted, Law::Fair, Law::Lossless],
-        trigger: Trigger::Process(|facts, _, _| {
-            // Only a slow link keeps the queues full for long enough, and they may be those of a voter or of the subscriber.
-            let sent = |process: usize| -> f64 {
-                let messages = facts.history.messages.iter().filter(|message| message.process == process);
-                messages.map(|message| f64::from(message.bytes)).sum()
-            };
-            let receivers = (facts.plan.names().len() - 1) as f64;
-            facts.plan.kb_per_second > 0
-                && (0..facts.history.processes.len()).any(|it| sent(it) * receivers > 60e6)
-        }),
-    },
-    Switch {
-        name: "B6",
-        fault: "A waiter loses its place to others that are nearer to the voters.",
-        laws: &[Law::Fair],
-        trigger: Trigger::Process(|facts, process, _| {
-            // A voter is near to itself.
-            facts.plan.latency_ms > 0
-                || facts.plan.members.iter().any(|member| member.far_ms > 0)
-                    && !facts.plan.voters().iter().all(|voter| voter == facts.name(process))
-        }),
-    },
 ];
-
-fn is_rerun(facts: &Facts<'_>, process: usize) -> bool {
-    facts.runs_of(facts.name(process)).next() != Some(process)
-}
-
-/// Returns whether a call has found no handler in spite of `keep_trying`.
-fn has_kept_trying(call: &Call) -> bool {
-    call.step.keep_trying
-        && call.replies.iter().any(|it| matches!(it, Reply::Error { kind, .. } if kind == "NoHandler"))
-}
