@@ -6,6 +6,7 @@
 //! its response, and another one is asked in its place.
 
 use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::vec::Vec;
 use core::time::Duration;
 
 use swim_core::{Epoch, Instant, Member, MemberId};
@@ -16,7 +17,7 @@ use crate::message::CallId;
 use crate::store::fetch::send;
 use crate::store::replica::Version;
 use crate::store::wire::{Part, Request};
-use crate::store::{Services, StoreView, has_restarted};
+use crate::store::{Services, StoreView, has_restarted, is_due};
 use crate::subscriptions::is_leaving;
 
 /// Pause after the first request to a member, doubled after each further one. Requests share a slow link with the values.
@@ -24,6 +25,9 @@ const PAUSE: Duration = Duration::from_millis(10);
 const PAUSE_MAX: Duration = Duration::from_millis(250);
 /// Limit of a request. A peer that cannot tell versions alone responds with the values, of which the first part has up to 1 MiB.
 const TIMEOUT: Duration = Duration::from_secs(8);
+/// Time for which the only holder is awaited after its restart, until its store is known. Its registers follow its new epoch,
+/// and its program may need a moment to open the store.
+const REOPEN_TIME: Duration = Duration::from_secs(2);
 
 /// A change that others must confirm.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -45,6 +49,8 @@ pub(super) struct Handoff {
     leaving: BTreeMap<MemberId, Epoch>,
     /// [`Node::internal_version`](swim_core::Node::internal_version) and the limit with which they were chosen.
     chosen: Option<(u64, usize)>,
+    /// Time until which restarted members without a store count as holders.
+    awaited_until: Option<Instant>,
 }
 
 struct Holder {
@@ -89,13 +95,14 @@ impl Handoff {
             State::PausedUntil(until) => Some(until),
             State::Idle | State::Asking(_) | State::Leaving => None,
         });
-        paused.min()
+        paused.chain(self.awaited_until).min()
     }
 
     /// Reads responses, and sends the requests that are due. Without a wanted change, it cancels all.
     pub(super) fn poll(&mut self, services: &mut Services<'_>, run: u64, wanted: Option<Wanted>) {
         let Some(Wanted { number, holders }) = wanted else {
             if self.chosen.take().is_some() {
+                self.awaited_until = None;
                 for holder in self.holders.values_mut() {
                     holder.stop(services);
                 }
@@ -127,14 +134,16 @@ impl Handoff {
     /// Drops the members that have departed or restarted, and adds others up to the limit.
     fn choose_holders(&mut self, services: &mut Services<'_>, limit: usize) {
         let chosen = Some((services.cx.node.internal_version(), limit));
-        if self.chosen == chosen {
+        if self.chosen == chosen && !is_due(self.awaited_until, services.cx.now) {
             return;
         }
         self.chosen = chosen;
+        let mut dropped = Vec::new();
         self.holders.retain(|&member, holder| {
             let is_kept = is_holder(services.cx, member, holder.epoch);
             if !is_kept {
                 holder.stop(services);
+                dropped.push(member);
             }
             is_kept
         });
@@ -146,6 +155,23 @@ impl Handoff {
             }
             if member.name().id() != local && !self.leaving.contains_key(&member.name().id()) {
                 self.holders.entry(member.name().id()).or_insert_with(|| Holder::new(member.epoch()));
+            }
+        }
+        self.awaited_until = None;
+        if self.holders.is_empty() {
+            self.await_restarted(services.cx, &dropped);
+        }
+    }
+
+    /// Keeps asking the former holders that have just restarted. Without any holder, a flush would succeed at once.
+    fn await_restarted(&mut self, cx: &Context, former: &[MemberId]) {
+        for &id in former {
+            if let Some(until) = cx.node.restarted_at(id).map(|at| at + REOPEN_TIME).filter(|&at| cx.now < at)
+                && let Some(member) = cx.node.member_by_id(id).filter(|it| cx.is_live(id) && !is_leaving(it))
+                && !self.leaving.contains_key(&id)
+            {
+                self.holders.insert(id, Holder::new(member.epoch()));
+                self.awaited_until = Some(self.awaited_until.map_or(until, |first| first.min(until)));
             }
         }
     }

@@ -51,6 +51,38 @@ fn a_leave_waits_for_a_holder_that_has_restarted_since_it_confirmed() {
     assert_eq!(values(&cluster, nodes[1], id(0)).len(), 1);
 }
 
+/// Writes a value, and restarts the member 1 without a store. Returns when the owner knows the new process.
+fn with_holder_that_has_no_store_yet(seed: u64, size: usize) -> Members {
+    let (mut cluster, nodes, runs) = with_stores(seed, size);
+    write(&mut cluster, nodes[0], StoreWrite::new().set("key", "value"));
+    assert_eq!(flush(&mut cluster, nodes[0], TIMEOUT).1, Ok(()));
+    cluster.restart(nodes[1], |seed, now| member(1, 2, false, &runs, seed, now));
+    let is_known = |cluster: &Cluster<App>| cluster.app(nodes[0]).talk.node().restarted_at(id(1)).is_some();
+    assert!(cluster.run_until(cluster.now() + ms(5_000), is_known).is_some());
+    (cluster, nodes, runs)
+}
+
+#[test]
+fn a_leave_waits_for_the_store_of_the_only_holder_if_that_has_just_restarted() {
+    let (mut cluster, nodes, _) = with_holder_that_has_no_store_yet(20, 2);
+    cluster.with(nodes[0], |app, now| app.talk.leave(now));
+    run(&mut cluster, ms(800));
+    cluster
+        .with(nodes[1], |app, now| app.talk.open_store(now, StoreConfig::new(), StoreWrite::new()).unwrap());
+    run(&mut cluster, ms(5_000));
+    assert_eq!(values(&cluster, nodes[1], id(0)).len(), 1);
+    assert_eq!(cluster.app(nodes[0]).talk.undelivered(), None);
+}
+
+#[test]
+fn a_restarted_holder_that_opens_no_store_delays_a_flush_briefly_and_only_if_it_was_the_only_one() {
+    for (size, bound) in [(2, ms(2_050)), (3, ms(50))] {
+        let (mut cluster, nodes, _) = with_holder_that_has_no_store_yet(21, size);
+        let (time, result) = flush(&mut cluster, nodes[0], TIMEOUT);
+        assert!(time <= bound && result.is_ok(), "{result:?} after {time:?} with {size} members");
+    }
+}
+
 #[test]
 fn a_leave_waits_for_a_restarted_holder_no_longer_than_its_time() {
     let (mut cluster, nodes, _) = with_restarted_holder(3);
