@@ -1,5 +1,6 @@
 //! Clusters whose members run programs.
 
+mod calls;
 mod discards;
 mod ending;
 mod fs;

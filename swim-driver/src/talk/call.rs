@@ -20,6 +20,9 @@ pub struct Call<A, F = Postcard> {
 }
 
 /// A call of several members, as a stream of their responses. Dropping it cancels the call.
+///
+/// If this member leaves or stops before the call has ended, the last item is a [`Fault`](TypedCallEvent::Fault) without a
+/// member, of the kind [`Lost`](CallErrorKind::Lost).
 #[must_use = "dropping it cancels the call"]
 pub struct Responses<A, F = Postcard> {
     open: OpenCall<A, F>,
@@ -126,7 +129,6 @@ impl<A, F: Format<A>> Future for Call<A, F> {
 impl<A, F: Format<A>> Call<A, F> {
     /// Polls for the response and the member that sent it.
     pub(super) fn poll_answered(&mut self, cx: &mut Context<'_>) -> Poll<Result<Response<A>, CallError>> {
-        let ended = || CallError::new(CallErrorKind::Lost, "this member has ended");
         let Some((shared, call)) = &self.open.call else {
             return Poll::Ready(Err(self.open.fault.take().unwrap_or_else(ended)));
         };
@@ -167,12 +169,16 @@ impl<A, F: Format<A>> Stream for Responses<A, F> {
             return Poll::Ready(self.open.fault.take().map(|fault| TypedCallEvent::Fault(None, fault)));
         };
         let reply = ready!(shared.poll_reply(call.id(), cx, &|talk, now| talk.next_call_event(now, call)));
-        let is_last = match &reply {
-            Some(CallEvent::Answer { last, .. }) => self.open.is_one && *last,
-            Some(CallEvent::End(_) | CallEvent::Fault(..)) => self.open.is_one,
-            reply => matches!(reply, Some(CallEvent::Done { .. })),
+        let Some(reply) = reply else {
+            self.open.call = None;
+            return Poll::Ready(Some(TypedCallEvent::Fault(None, ended())));
         };
-        let event = reply.map(|reply| match reply {
+        let is_last = match &reply {
+            CallEvent::Answer { last, .. } => self.open.is_one && *last,
+            CallEvent::End(_) | CallEvent::Fault(..) => self.open.is_one,
+            reply => matches!(reply, CallEvent::Done { .. }),
+        };
+        let event = match reply {
             CallEvent::Ack(member) => TypedCallEvent::Ack(member),
             CallEvent::End(member) => TypedCallEvent::End(member),
             CallEvent::Answer { from, body, .. } => match call.decode(from, body) {
@@ -182,12 +188,17 @@ impl<A, F: Format<A>> Stream for Responses<A, F> {
             CallEvent::Done { unanswered } => TypedCallEvent::Done { unanswered },
             CallEvent::Fault(member, fault) => TypedCallEvent::Fault(member, fault),
             _ => TypedCallEvent::Fault(None, CallErrorKind::CodecError.into()),
-        });
+        };
         if is_last {
             self.open.call = None;
         }
-        Poll::Ready(event)
+        Poll::Ready(Some(event))
     }
+}
+
+/// Returns the error of a call that was still open at the end of this member.
+fn ended() -> CallError {
+    CallError::new(CallErrorKind::Lost, "this member has ended")
 }
 
 impl<A, F> fmt::Debug for Call<A, F> {
