@@ -2,7 +2,7 @@
 
 use std::fmt;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
@@ -38,6 +38,32 @@ use crate::wait::{block_on, block_on_timeout};
 /// machine that you built yourself, [`Options::farewell`](crate::Options::farewell) specifies what happens then.
 pub struct Handle<M: Machine = Node> {
     owner: Arc<Owner<M>>,
+}
+
+/// A [`Handle`] that does not keep the machine running.
+pub struct WeakHandle<M: Machine = Node> {
+    owner: Weak<Owner<M>>,
+    pub(crate) inner: swim_driver::WeakHandle<M>,
+}
+
+impl<M: Machine> WeakHandle<M> {
+    /// Returns a handle, unless the last one was dropped.
+    #[must_use]
+    pub fn upgrade(&self) -> Option<Handle<M>> {
+        self.owner.upgrade().map(|owner| Handle { owner })
+    }
+}
+
+impl<M: Machine> Clone for WeakHandle<M> {
+    fn clone(&self) -> Self {
+        Self { owner: Weak::clone(&self.owner), inner: self.inner.clone() }
+    }
+}
+
+impl<M: Machine> fmt::Debug for WeakHandle<M> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.inner.fmt(f)
+    }
 }
 
 /// Shared by all handles, but not by the driver's thread.
@@ -281,6 +307,13 @@ impl<M: Machine> Handle<M> {
     #[cfg(feature = "talk")]
     pub(crate) fn inner(&self) -> &swim_driver::Handle<M> {
         &self.owner.inner
+    }
+
+    /// Returns a handle that does not keep the machine running. Give it to handlers and background threads: if they have a
+    /// clone instead, the end of `main` does not drop the last handle, and the member neither delivers its messages nor leaves.
+    #[must_use]
+    pub fn downgrade(&self) -> WeakHandle<M> {
+        WeakHandle { owner: Arc::downgrade(&self.owner), inner: self.owner.inner.downgrade() }
     }
 
     /// Calls `f` with the machine and the current time, then immediately transmits what the machine has to send.

@@ -168,7 +168,7 @@ mod wait;
 mod locks;
 
 pub use driver::{Builder, member, spawn, spawn_for_tasks, spawn_with};
-pub use handle::{Events, Handle, StateChanges, Watch};
+pub use handle::{Events, Handle, StateChanges, Watch, WeakHandle};
 pub use swim_core::{
     Addr, BanOutcome, ClusterId, Config, Contact, DropReason, Entry, Epoch, Event, Fact, Instant, JoinError,
     JoinFailure, JoinStatus, Key as SuiteKey, Keyring, Local, Machine, Member, MemberId, Membership, Name,

@@ -76,7 +76,7 @@ pub use crate::deprecated::{serve, serve_many};
 use crate::driver::{drive, run};
 pub use crate::locks::{Lease, Locks};
 use crate::wait::{block_on, block_on_timeout};
-use crate::{Error, Events, Handle};
+use crate::{Error, Events, Handle, WeakHandle};
 
 // Names of earlier releases. Unlike type aliases, these let programs import variants.
 #[doc(hidden)]
@@ -477,10 +477,36 @@ impl Handle<Talk> {
     }
 
     /// Returns whether the caller no longer waits for a response. A long-running handler should check this from time to
-    /// time.
+    /// time, with a [weak handle](WeakHandle::is_cancelled).
     #[must_use]
     pub fn is_cancelled(&self, request: &Request) -> bool {
         self.inner().is_cancelled(request)
+    }
+}
+
+impl WeakHandle<Talk> {
+    /// Like [`Handle::is_cancelled`], for a handler, which must not keep its member running:
+    ///
+    /// ```
+    /// # use adapter_std::talk::{CallErrorKind, Talk, Topic};
+    /// # fn example(cluster: adapter_std::Handle<Talk>) -> Result<(), adapter_std::Error> {
+    /// const SUM: Topic<u64, u64> = Topic::new("sum");
+    /// let weak = cluster.downgrade();
+    /// cluster.serve(&SUM, 4, move |count, request| {
+    ///     let mut sum = 0;
+    ///     for number in 0..count {
+    ///         if weak.is_cancelled(&request) {
+    ///             return Err(CallErrorKind::Cancelled.into());
+    ///         }
+    ///         sum += number;
+    ///     }
+    ///     Ok(sum)
+    /// })
+    /// # }
+    /// ```
+    #[must_use]
+    pub fn is_cancelled(&self, request: &Request) -> bool {
+        self.inner.is_cancelled(request)
     }
 }
 

@@ -52,19 +52,23 @@ pub struct Handle<M: Machine = Node> {
 }
 
 /// A [`Handle`] that does not keep the machine running.
-pub struct WeakHandle<M: Machine = Node>(Weak<Owner<M>>);
+pub struct WeakHandle<M: Machine = Node> {
+    owner: Weak<Owner<M>>,
+    /// Lasts while the machine leaves, after the last handle was dropped.
+    pub(crate) shared: Weak<Shared<M>>,
+}
 
 impl<M: Machine> WeakHandle<M> {
     /// Returns a handle, unless the last one was dropped.
     #[must_use]
     pub fn upgrade(&self) -> Option<Handle<M>> {
-        self.0.upgrade().map(|owner| Handle { owner })
+        self.owner.upgrade().map(|owner| Handle { owner })
     }
 }
 
 impl<M: Machine> Clone for WeakHandle<M> {
     fn clone(&self) -> Self {
-        Self(Weak::clone(&self.0))
+        Self { owner: Weak::clone(&self.owner), shared: Weak::clone(&self.shared) }
     }
 }
 
@@ -445,7 +449,7 @@ impl<M: Machine> Handle<M> {
     /// Returns a handle that does not keep the machine running, for a handler or a task that the machine itself owns.
     #[must_use]
     pub fn downgrade(&self) -> WeakHandle<M> {
-        WeakHandle(Arc::downgrade(&self.owner))
+        WeakHandle { owner: Arc::downgrade(&self.owner), shared: Arc::downgrade(self.shared()) }
     }
 
     /// Calls `f` with the machine and the current time, then immediately transmits what the machine has to send.

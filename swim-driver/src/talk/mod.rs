@@ -41,7 +41,7 @@ pub use self::serve::ResponseSender as Answers;
 
 use self::call::OpenCall;
 use crate::Error;
-use crate::handle::{Handle, unexpected_end};
+use crate::handle::{Handle, WeakHandle, unexpected_end};
 use crate::limits::{Limits, Options};
 use crate::lock::Subject;
 use crate::state::{Phase, Shared, State};
@@ -411,7 +411,16 @@ impl Handle<Talk> {
     /// computations.
     #[must_use]
     pub fn is_cancelled(&self, request: &Request) -> bool {
-        !self.shared().lock().machine.is_open(request.id())
+        self.shared().is_cancelled(request)
+    }
+}
+
+impl WeakHandle<Talk> {
+    /// Like [`Handle::is_cancelled`], for a handler that must not keep its member running. A request stays open for its
+    /// time in the leave that follows the drop of the last handle.
+    #[must_use]
+    pub fn is_cancelled(&self, request: &Request) -> bool {
+        self.shared.upgrade().is_none_or(|shared| shared.is_cancelled(request))
     }
 }
 
@@ -482,6 +491,10 @@ impl Shared<Talk> {
             state.wake_driver_by(deadline);
         }
         Some(result)
+    }
+
+    fn is_cancelled(&self, request: &Request) -> bool {
+        !self.lock().machine.is_open(request.id())
     }
 
     /// Takes the next item from the machine, or waits until it reports that `number` is ready. Returns `Ready(None)`
