@@ -407,8 +407,8 @@ impl Handle<Talk> {
         Ok(Requests::new(self, self.open(serve)?))
     }
 
-    /// Returns whether the caller no longer waits for a response. For handlers that cannot be dropped, such as long
-    /// computations.
+    /// Returns whether the caller no longer waits for a response, or this member has ended. For handlers that cannot be
+    /// dropped, such as long computations.
     #[must_use]
     pub fn is_cancelled(&self, request: &Request) -> bool {
         self.shared().is_cancelled(request)
@@ -494,7 +494,8 @@ impl Shared<Talk> {
     }
 
     fn is_cancelled(&self, request: &Request) -> bool {
-        !self.lock().machine.is_open(request.id())
+        let state = self.lock();
+        state.has_ended() || !state.machine.is_open(request.id())
     }
 
     /// Takes the next item from the machine, or waits until it reports that `number` is ready. Returns `Ready(None)`
