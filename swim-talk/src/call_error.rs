@@ -27,6 +27,9 @@ pub struct CallError {
     /// Set if a call or a message of this member has failed with it, in contrast to an error that the program has created.
     #[serde(skip)]
     is_result: bool,
+    /// Set if it is the error of one member, and its call still waits for others.
+    #[serde(skip)]
+    is_partial: bool,
 }
 
 /// The kind of a [`CallError`].
@@ -144,6 +147,16 @@ impl CallError {
         self.is_result
     }
 
+    /// Marks it as the error of one member, in a call that still waits for others.
+    pub(crate) fn mark_partial(&mut self) {
+        self.is_partial = true;
+    }
+
+    /// Returns whether one member has rejected a request that others may still run.
+    pub(crate) fn is_partial_rejection(&self) -> bool {
+        self.is_partial && !self.kind.may_have_run()
+    }
+
     fn text_len(&self) -> usize {
         self.context.iter().fold(self.message.len(), |len, (key, value)| len + key.len() + value.len())
     }
@@ -203,6 +216,7 @@ impl From<CallErrorKind> for CallError {
             member: None,
             topic: None,
             is_result: false,
+            is_partial: false,
         }
     }
 }

@@ -238,7 +238,8 @@ impl Handle<Talk> {
 /// # Calls
 impl Handle<Talk> {
     /// Calls one member and waits for its response. The request is sent immediately. Dropping the future cancels the
-    /// call. If the destination has several members, it returns the first result, and the other handlers continue.
+    /// call. If the destination has several members, it returns the first result of a handler, and the other handlers
+    /// continue.
     ///
     /// ```
     /// # use swim_driver::{Error, Handle};

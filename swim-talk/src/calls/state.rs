@@ -54,7 +54,8 @@
 //!   that member's response has arrived.
 //! * **One end.** A call ends exactly once, and has no reply after that.
 //! * **Deadline.** No state lasts beyond the deadline of the call.
-//! * **Truthful errors.** An error says that the request has not run only if none of its attempts can have started.
+//! * **Truthful errors.** An error says that the request has not run only if none of its attempts can have started. In a call
+//!   to many members, each error is about one of them, so a rejection is the [result](crate::TypedCall::result_of) only if it is the last.
 
 use alloc::vec::Vec;
 use core::{mem, slice};
@@ -402,8 +403,12 @@ impl Call {
 
     /// Returns the last reply of a member, and ends the call unless it has attempts at others.
     fn finish(&mut self, reply: CallEvent) -> Verdict {
-        let reply = self.corrected(reply);
+        let mut reply = self.corrected(reply);
         if matches!(&self.state, State::FanOut(attempts) if !attempts.is_empty()) {
+            // Rule "truthful errors".
+            if let CallEvent::Fault(_, error) = &mut reply {
+                error.mark_partial();
+            }
             return Verdict::Reply(reply);
         }
         self.state = State::Ended;

@@ -186,7 +186,7 @@ impl<A, F: Format<A>> TypedCall<A, F> {
     }
 
     /// Returns the result of a call that expects one response, with the member that has sent it; `None` if this event does
-    /// not decide it.
+    /// not decide it. Of several members, a rejection decides it only if all have rejected the request.
     #[must_use]
     #[inline]
     pub fn result_of(&self, event: CallEvent) -> Option<Result<(A, MemberId), CallError>> {
@@ -194,6 +194,7 @@ impl<A, F: Format<A>> TypedCall<A, F> {
             CallEvent::Answer { from, body, last: true } => {
                 self.decode(from, body).map(|value| (value, from))
             }
+            CallEvent::Fault(_, error) if error.is_partial_rejection() => return None,
             CallEvent::Fault(_, error) => Err(error),
             CallEvent::Done { unanswered } if unanswered.is_empty() => {
                 Err(CallError::from(CallErrorKind::NoHandler).into_result())
