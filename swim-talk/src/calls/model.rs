@@ -21,6 +21,7 @@ use super::options::{CallEvent, CallOptions};
 use super::state::{Binding, Input, Outcome, Request, Retry, Route, State, Verdict};
 use super::table::CallTable;
 use crate::call_error::{CallError, CallErrorKind};
+use crate::links::Lane;
 use crate::owners::ShardKey;
 use crate::topic::TopicId;
 
@@ -335,6 +336,7 @@ impl World {
                 sent: Instant::ZERO,
                 relays: 0,
                 binding: Binding::Early,
+                lane: Lane::Quick,
             },
             to,
         )

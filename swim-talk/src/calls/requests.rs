@@ -72,11 +72,16 @@ impl Calls {
         relays: u8,
         binding: Binding,
     ) -> u32 {
-        if let Some(call) = self.table.get_mut(id).filter(|call| call.options.is_idempotent) {
-            call.crash_limit.on_request(cx, &to);
+        let mut lane = Lane::Quick;
+        if let Some(call) = self.table.get_mut(id) {
+            lane = lane_for(call.body.len());
+            if call.options.is_idempotent {
+                call.crash_limit.on_request(cx, &to);
+            }
         }
         let number = self.table.next_number();
-        let request = Request { number, peer, is_forwarded: to != [peer], sent: cx.now, relays, binding };
+        let request =
+            Request { number, peer, is_forwarded: to != [peer], sent: cx.now, relays, binding, lane };
         self.enter(cx, id, Route::Send(request, to));
         number
     }
@@ -115,7 +120,7 @@ impl Calls {
         // A forwarder would not pass the trace on.
         let trace = if is_direct { call.options.trace } else { None };
         let len = call.body.len();
-        let lane = lane_for(len);
+        let lane = request.lane;
         // The member would discard it, and reply that it is busy.
         let max = if is_direct && lane == Lane::Bulk { cx.max_message_of(peer) } else { None };
         if let Some(max) = max
@@ -195,10 +200,15 @@ impl Calls {
             self.free_slot(topic, member, request.binding, None);
         }
         // A request that was still queued here needs no message to the member.
-        if !cx.links.withdraw_request(request.peer, request.number) {
-            let cancel = Payload::new(Header::Cancel { call: request.number }, Bytes::new());
-            let _sent = cx.send(request.peer, Lane::Quick, cancel);
+        if cx.links.withdraw_request(request.peer, request.number) {
+            return;
         }
+        let cancel = Payload::new(Header::Cancel { call: request.number }, Bytes::new());
+        // The one on the quick lane stops a running handler soon, but it can overtake a long request.
+        if request.lane == Lane::Bulk && cx.links.has_link(request.peer, Lane::Bulk) {
+            let _sent = cx.push(request.peer, Lane::Bulk, cancel.clone().on_topic(topic));
+        }
+        let _sent = cx.send(request.peer, Lane::Quick, cancel);
     }
 }
 
@@ -217,13 +227,13 @@ impl OpenRequest<'_> {
     /// Cancels a request that is given up after a break. The peer only ends the requests of the broken link, and this one may
     /// have taken the other link. A response in parts would wait for credit until its deadline.
     pub(super) fn cancel_after_break(&self, cx: &mut Context) {
-        let Request { number, peer, .. } = self.request;
+        let Request { number, peer, lane, .. } = self.request;
         // A response in parts could not run to its end without credit.
         if self.call.options.runs_to_end && !self.call.options.in_parts {
             return;
         }
         // Behind the request, if possible. Without any link, the peer has yet to notice the end of the request's link.
-        let lanes = [lane_for(self.call.body.len()), Lane::Quick, Lane::Bulk];
+        let lanes = [lane, Lane::Quick, Lane::Bulk];
         if let Some(lane) = lanes.into_iter().find(|&lane| cx.links.has_link(peer, lane)) {
             let cancel = Payload::new(Header::Cancel { call: number }, Bytes::new());
             let _sent = cx.push(peer, lane, cancel.on_topic(self.call.topic.raw()));

@@ -66,6 +66,7 @@ use super::call::{Call, Callee};
 use super::options::CallEvent;
 use super::unbound::Group;
 use crate::call_error::{CallError, CallErrorKind};
+use crate::links::Lane;
 
 #[cfg_attr(test, derive(Clone, Debug))]
 pub(super) enum State {
@@ -101,6 +102,7 @@ pub(super) struct Request {
     /// Number of relays tried before.
     pub(super) relays: u8,
     pub(super) binding: Binding,
+    pub(super) lane: Lane,
 }
 
 /// Whether a request stays with its member.
