@@ -8,6 +8,7 @@
 //! |---|---|---|
 //! | [`TOLD`] | a message to all subscribers may run a handler | its value |
 //! | [`TopicId::with_any_format`] | the caller reads a response in another format | its value |
+//! | [`RUNS_TO_END`] | a request stays open after its link has broken | its value, in the last place |
 //! | [`LateBinding`] | a request may be returned | a mark, in the last place |
 //! | [`Payload::to_member`] | the number of a message to one member | the count 0 in the header; it has the last place |
 //! | [`Payload::with_earlier_count`] | how many messages of the series were sent to this reader before | a check with the topic |
@@ -33,6 +34,9 @@ use crate::topic::{TopicId, TopicKey};
 
 /// The id that marks a message to all subscribers as [told](Intent::Tell). It is no hash, so no member subscribes to it.
 pub(crate) const TOLD: TopicKey = u64::from_be_bytes(*b"told all");
+
+/// The id that marks a request with [`run_to_end`](crate::CallOptions::run_to_end), which never has a [`LateBinding`].
+pub(crate) const RUNS_TO_END: TopicKey = u64::from_be_bytes(*b"runs end");
 
 impl LateBinding {
     const MARK: [u8; 4] = *b"late";
@@ -132,6 +136,11 @@ impl Received {
     /// Returns the terms of a request that may be returned. Only its caller knows other members to ask.
     pub(crate) fn late_binding(&self) -> Option<LateBinding> {
         if self.from == self.peer { LateBinding::decode(&self.ids) } else { None }
+    }
+
+    /// Returns whether a request is marked with [`RUNS_TO_END`].
+    pub(crate) fn runs_to_end(&self) -> bool {
+        self.ids.last_chunk() == Some(&RUNS_TO_END.to_be_bytes())
     }
 
     /// Returns the sequence number of a message to this member alone; see [`Payload::to_member`].
