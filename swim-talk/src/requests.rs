@@ -50,6 +50,18 @@ pub(crate) struct OpenRequest {
     pub(crate) parts: SentParts,
     /// Set if the caller accepts that the request is returned.
     pub(crate) late: Option<Late>,
+    pub(crate) attachment: Attachment,
+}
+
+/// How a request depends on the link to its caller.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Attachment {
+    /// It is cancelled if the link breaks.
+    Attached,
+    /// It is detached then, because its caller has set [`run_to_end`](crate::CallOptions::run_to_end).
+    Detachable,
+    /// The link has broken. The request runs until its deadline, and its replies are dropped.
+    Detached,
 }
 
 #[derive(Clone, Copy)]

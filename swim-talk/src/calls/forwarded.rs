@@ -13,6 +13,7 @@ use super::options::{CallEvent, CallOptions};
 use super::table::OpenRequest;
 use crate::call_error::CallError;
 use crate::context::Context;
+use crate::earlier::ids::RUNS_TO_END;
 use crate::header::{Header, Payload, Received};
 use crate::links::{Lane, Survivors, lane_for};
 use crate::parts::ReceivedParts;
@@ -80,9 +81,12 @@ impl Calls {
     /// Cancels the calls for a member that depend on a broken link to it.
     pub(super) fn cancel_forwarded(&mut self, cx: &mut Context, peer: MemberId, survivors: &Survivors) {
         for id in self.table.forwarded_for(peer).collect::<Vec<_>>() {
-            if let Some(call) = self.table.get(id)
+            if let Some(call) = self.table.get_mut(id)
                 && call.forwarded().is_some_and(|it| !survivors.includes(it.link, !call.parts.is_empty()))
             {
+                // Only now, because a `Cancel` of the caller is always passed on. A response in parts would wait for credit.
+                call.options.runs_to_end =
+                    call.topic.parents().last() == Some(&RUNS_TO_END) && call.parts.is_empty();
                 self.cancel(cx, id);
             }
         }

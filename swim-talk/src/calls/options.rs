@@ -139,7 +139,8 @@ impl CallOptions {
     }
 
     /// Does not cancel handlers when the call is cancelled: they run until the timeout, for instance if the caller
-    /// needs only the first responses, but all members should do the work.
+    /// needs only the first responses, but all members should do the work. They also continue if this member leaves or
+    /// fails, except on members of releases before 0.10.
     #[must_use]
     pub fn run_to_end(self) -> Self {
         Self { runs_to_end: true, ..self }

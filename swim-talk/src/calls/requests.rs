@@ -11,6 +11,7 @@ use super::{Calls, explain};
 use crate::call_error::{CallError, CallErrorKind};
 use crate::context::Context;
 use crate::dest::SendError;
+use crate::earlier::ids::RUNS_TO_END;
 use crate::header::{Header, LateBinding, Payload, encode_topics};
 use crate::links::{Lane, lane_for};
 use crate::parts::{INITIAL_WINDOW, ReadContext, SHARING_MAX, part_size, shared_queue_window};
@@ -108,7 +109,8 @@ impl Calls {
         if terms.is_some() {
             self.offers.retain(|&offer| offer != (peer, topic));
         }
-        let (ids, parents) = encode_topics(call.topic.parents(), terms.map(LateBinding::to_id));
+        let mark = if call.options.runs_to_end { Some(RUNS_TO_END) } else { terms.map(LateBinding::to_id) };
+        let (ids, parents) = encode_topics(call.topic.parents(), mark);
         // At least 1 ms, because a timeout of 0 would end a request to this member before it starts.
         let timeout = call.deadline.since(cx.now).as_millis().max(1);
         let timeout = u32::try_from(timeout).unwrap_or(u32::MAX);

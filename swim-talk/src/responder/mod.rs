@@ -22,7 +22,7 @@ use crate::header::{Cargo, Header, LinkId, Payload, Received, STORE_TOPIC};
 use crate::links::{Lane, Survivors, lane_for};
 use crate::message::{Delivery, InboxId, Message, RequestId, TraceContext};
 use crate::parts::{SentParts, part_size};
-use crate::requests::{Late, OpenRequest, Requests};
+use crate::requests::{Attachment, Late, OpenRequest, Requests};
 use crate::stats::count;
 use crate::topic::{TopicId, TopicKey};
 
@@ -138,6 +138,7 @@ impl Responder {
             has_response: false,
             parts: SentParts::default(),
             late: None,
+            attachment: Attachment::Attached,
         };
         self.requests.add(id, open);
         if let Some(queue) = cx.inboxes.get_mut(inbox) {
@@ -155,8 +156,17 @@ impl Responder {
     ) -> Result<(), ResponseError> {
         let load = self.requests.load().saturating_sub(1);
         let is_last = !matches!(answer, RawResponse::Part(_));
-        let Some(&OpenRequest { from, peer, call, inbox, ref topic, ref parts, has_response: false, .. }) =
-            self.requests.get(request.0)
+        let Some(&OpenRequest {
+            from,
+            peer,
+            call,
+            inbox,
+            ref topic,
+            ref parts,
+            attachment,
+            has_response: false,
+            ..
+        }) = self.requests.get(request.0)
         else {
             if is_last && let Some(abandoned) = self.abandoned.remove(&request.0) {
                 self.free_place(cx, &abandoned);
@@ -172,9 +182,15 @@ impl Responder {
                 cx.discard(Discard::JobFailed(inbox), from, 1, error);
             }
         }
-        let Some(call) = call else {
-            if is_last {
-                self.end_request(cx, request.0);
+        let Some(call) = call.filter(|_| attachment != Attachment::Detached) else {
+            match answer {
+                RawResponse::Part(body) if attachment == Attachment::Detached => {
+                    self.drop_part(cx, request.0, &body);
+                }
+                RawResponse::Part(_) => {}
+                RawResponse::Last(_) | RawResponse::End | RawResponse::Fault(_) => {
+                    self.end_request(cx, request.0);
+                }
             }
             return Ok(());
         };
@@ -222,6 +238,16 @@ impl Responder {
             _ => self.complete(cx, request.0, sent),
         }
         sent.map_err(ResponseError::Send)
+    }
+
+    /// Counts a part of a detached request. No more credit will arrive, so an endless handler is cancelled when it has none.
+    fn drop_part(&mut self, cx: &mut Context, id: u64, body: &Bytes) {
+        let Some(OpenRequest { parts, .. }) = self.requests.get_mut(id) else { return };
+        parts.add(part_size(body));
+        let has_flow_control = parts.next_number().is_some();
+        if !has_flow_control || !parts.has_credit() {
+            self.cancel_request(cx, id);
+        }
     }
 
     /// Queues the responses that have waited for room, the oldest request of each lane and topic first.
@@ -315,12 +341,14 @@ impl Responder {
         self.last_reported.is_some_and(|last| id <= last)
     }
 
-    /// Ends the requests that were not delivered, in the inboxes that match. Returns their peers and numbers.
+    /// Ends the requests that were not delivered, in the inboxes that match. Returns the peers and numbers of those whose
+    /// callers wait.
     fn end_queued(&mut self, cx: &mut Context, matches: impl Fn(u64) -> bool) -> Vec<(MemberId, u32)> {
         let queued = self.requests.queued().filter(|(_, request)| matches(request.inbox));
         let ids: Vec<u64> = queued.map(|(id, _)| id).collect();
         let ended = ids.into_iter().filter_map(|id| self.end_request(cx, id));
-        ended.filter_map(|request| Some((request.peer, request.call?))).collect()
+        let awaited = ended.filter(|request| request.attachment != Attachment::Detached);
+        awaited.filter_map(|request| Some((request.peer, request.call?))).collect()
     }
 
     pub(crate) fn is_open(&self, request: RequestId) -> bool {
@@ -420,6 +448,7 @@ impl Responder {
             has_response: false,
             parts: SentParts::default(),
             late: terms.map(|terms| Late { received: now, patience: terms.patience }),
+            attachment: if received.runs_to_end() { Attachment::Detachable } else { Attachment::Attached },
         };
         self.requests.add(id, request);
         self.offer_free_slots(cx, inbox);
@@ -460,11 +489,20 @@ impl Responder {
         true
     }
 
-    /// Cancels the requests that depend on a broken link: their caller no longer expects responses.
+    /// Cancels or detaches the requests that depend on a broken link: their caller no longer expects responses.
     pub(crate) fn on_broken(&mut self, cx: &mut Context, member: MemberId, survivors: &Survivors) {
         self.remove_caller(cx, member);
         for id in self.requests.of_member(member) {
-            if self.requests.get(id).is_some_and(|it| !survivors.includes(it.link, !it.parts.is_empty())) {
+            let Some(request) = self.requests.get_mut(id) else { continue };
+            if survivors.includes(request.link, !request.parts.is_empty()) {
+                continue;
+            }
+            let can_continue = !request.has_response && request.parts.has_credit();
+            if request.attachment != Attachment::Attached && can_continue {
+                request.attachment = Attachment::Detached;
+                // A part that waits for room in the queue needs none now.
+                cx.ready.extend(request.parts.waiting.take().map(|number| Ready::RoomToAnswer(number, id)));
+            } else {
                 self.cancel_request(cx, id);
             }
         }
