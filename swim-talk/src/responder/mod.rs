@@ -369,6 +369,13 @@ impl Responder {
         self.requests.queued().count()
     }
 
+    pub(crate) fn has_backlog(&self, cx: &mut Context, InboxId(inbox): InboxId) -> bool {
+        let Some(queue) = cx.inboxes.get_mut(inbox) else { return false };
+        queue.count_jobs() > 0
+            || queue.first_request(&self.requests).is_some()
+            || cx.schemas.held.contains_key(&inbox)
+    }
+
     /// Returns the caller of each response that waits for room in a queue.
     pub(crate) fn unsent(&self) -> impl Iterator<Item = MemberId> {
         self.unsent.iter().filter(|(_, payload)| payload.cargo != Cargo::Control).map(|(&(peer, ..), _)| peer)

@@ -196,6 +196,12 @@ impl Talk {
         }
     }
 
+    /// Returns whether requests or one-way messages wait for a handler of this inbox. For drivers that close a replaced service.
+    #[doc(hidden)]
+    pub fn has_backlog(&mut self, inbox: InboxId) -> bool {
+        self.responder.has_backlog(&mut self.cx, inbox)
+    }
+
     /// Ends a request with its whole response, or with the [error of its handler](CallError::into_handler_error). It has no
     /// effect if the caller no longer waits. If the response cannot be sent, the caller gets an error.
     ///
