@@ -29,7 +29,7 @@ where
     H: Fn(Q, Request) -> R + Send + Sync + 'static,
     R: Future<Output = Result<A, CallError>> + Send + 'static,
 {
-    let mut requests = member.requests(topic, SubscribeOptions::new().max_active(max_active))?;
+    let mut requests = member.requests_for_handler(topic, SubscribeOptions::new().max_active(max_active))?;
     let handler = Arc::new(handler);
     Ok(smol::spawn(async move {
         while let Some(request) = requests.next().await {
@@ -60,7 +60,7 @@ where
     H: Fn(Q, ResponseSender<A, F>) -> R + Send + Sync + 'static,
     R: Future<Output = Result<(), CallError>> + Send + 'static,
 {
-    let mut requests = member.requests(topic, SubscribeOptions::new().max_active(max_active))?;
+    let mut requests = member.requests_for_handler(topic, SubscribeOptions::new().max_active(max_active))?;
     let handler = Arc::new(handler);
     Ok(smol::spawn(async move {
         while let Some(request) = requests.next().await {

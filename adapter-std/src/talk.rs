@@ -339,7 +339,8 @@ impl<Q, A, F> fmt::Debug for Requests<Q, A, F> {
 
 /// # Services
 ///
-/// A service runs until the member stops.
+/// A service runs until the member stops, or until its topic is served again. Its threads then end after the requests that it
+/// had accepted.
 impl Handle<Talk> {
     /// Serves the requests on a topic with this number of threads.
     ///
@@ -418,7 +419,8 @@ impl Handle<Talk> {
         A: Send + 'static,
         F: Format<Q> + Format<A> + 'static,
     {
-        let requests = self.requests(topic, options.max_active(threads).blocking_handlers())?;
+        let options = options.max_active(threads).blocking_handlers();
+        let requests = Requests(self.inner().requests_for_handler(topic, options)?);
         let (requests, handle) = (Arc::new(Mutex::new(requests)), Arc::new(handle));
         for _ in 0..threads.max(1) {
             let (requests, handle) = (Arc::clone(&requests), Arc::clone(&handle));

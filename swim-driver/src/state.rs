@@ -72,6 +72,8 @@ pub(crate) struct State<M: Machine> {
     /// Set until the state file was written for the last time.
     pub(crate) is_saving: bool,
     pub(crate) batching: Batching,
+    #[cfg(feature = "talk")]
+    pub(crate) handlers: Vec<crate::talk::Handler>,
     /// Set if the last handle was dropped while a simulator had the machine.
     pub(crate) farewell: Option<fn(&mut M, Instant)>,
     /// Name of the member, for its warnings.
@@ -178,6 +180,8 @@ impl<M: Machine> Shared<M> {
             end_waiters: Waiters::default(),
             is_saving: false,
             batching: Batching::default(),
+            #[cfg(feature = "talk")]
+            handlers: Vec::new(),
             farewell: None,
             name: None,
             end_warning: None,
@@ -257,7 +261,7 @@ impl<M: Machine> Shared<M> {
         }
     }
 
-    fn command<R>(&self, state: &mut State<M>, f: impl FnOnce(&mut M, Instant) -> R) -> R {
+    pub(crate) fn command<R>(&self, state: &mut State<M>, f: impl FnOnce(&mut M, Instant) -> R) -> R {
         let now = self.clock.now();
         let result = f(&mut state.machine, now);
         if let Some(deadline) = state.settle(now) {
@@ -365,6 +369,12 @@ impl<M: Machine> State<M> {
         if !known.will_wake(waker) {
             self.deferred.drop_wakers([mem::replace(known, waker.clone())]);
         }
+    }
+
+    /// Wakes the task that [waits](Self::wait_until_ready) for `number`, although the machine has not returned it.
+    #[cfg(feature = "talk")]
+    pub(crate) fn wake_waiter(&mut self, number: u64) {
+        self.deferred.wake(self.ready_waiters.remove(&number));
     }
 
     /// Wakes the driver if it would sleep past `deadline`, or if it waits for the wrong sockets.

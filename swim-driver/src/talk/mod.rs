@@ -4,6 +4,7 @@
 //! the machine. This module encodes values, and wakes the tasks that wait.
 
 mod call;
+mod replacement;
 mod subscription;
 mod voter_file;
 
@@ -21,6 +22,7 @@ use swim_talk::{
 
 pub use self::call::{Call, Response, Responses, TypedCallEvent};
 pub use self::locks::{Lease, LockConfig, Locks};
+pub(crate) use self::replacement::Handler;
 pub use self::serve::{Incoming, Requests, ResponseSender};
 pub use self::store::{MemberStore, OwnStore, StoreChanges};
 pub use self::subscription::{Loss, Received, Subscription, TypedDelivery};
@@ -379,6 +381,8 @@ mod serve;
 impl Handle<Talk> {
     /// Returns the requests on a topic one by one. [`serve`](Self::serve) calls a handler for each instead.
     ///
+    /// A later service of the topic gets the new requests, for as long as it lasts.
+    ///
     /// # Errors
     ///
     /// See [`Talk::open`].
@@ -401,11 +405,44 @@ impl Handle<Talk> {
         topics: &[&Topic<Q, A, F>],
         rules: SubscribeOptions,
     ) -> Result<Requests<Q, A, F>, RegisterError> {
+        self.open_service(topics, rules, false)
+    }
+
+    /// Like [`requests`](Self::requests), for the handler of an adapter's `serve`. If the topic is served again, the stream
+    /// ends after the requests that it has accepted.
+    ///
+    /// # Errors
+    ///
+    /// See [`Talk::open`].
+    #[doc(hidden)]
+    pub fn requests_for_handler<Q, A, F: Format<Q> + Format<A>>(
+        &self,
+        topic: &Topic<Q, A, F>,
+        rules: SubscribeOptions,
+    ) -> Result<Requests<Q, A, F>, RegisterError> {
+        self.open_service(&[topic], rules, true)
+    }
+
+    fn open_service<Q, A, F: Format<Q> + Format<A>>(
+        &self,
+        topics: &[&Topic<Q, A, F>],
+        rules: SubscribeOptions,
+        is_handler: bool,
+    ) -> Result<Requests<Q, A, F>, RegisterError> {
         // Outside the lock, as in `subscribe`.
-        let _cached = topics.first().map(|topic| topic.request_id());
-        let serve =
-            |talk: &mut Talk, now| talk.serve(now, topics, rules).inspect(|it| talk.read_only_requests(it));
-        Ok(Requests::new(self, self.open(serve)?))
+        let ids: Vec<TopicId> = topics.iter().map(|topic| topic.request_id()).collect();
+        // One lock for all steps, so that the machine and the driver agree on which service is the later one.
+        let mut state = self.shared().lock();
+        state.log_warnings();
+        if state.has_ended() {
+            return Err(RegisterError::Leaving);
+        }
+        let service = self.shared().command(&mut state, |talk, now| {
+            talk.serve(now, topics, rules).inspect(|service| talk.read_only_requests(service))
+        })?;
+        state.replace_handlers(&ids, service.id());
+        let is_replaced = is_handler.then(|| state.add_handler(ids[0], service.id()));
+        Ok(Requests::new(self, service, is_replaced))
     }
 
     /// Returns whether the caller no longer waits for a response, or this member has ended. For handlers that cannot be

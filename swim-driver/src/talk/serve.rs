@@ -22,11 +22,11 @@ use crate::tasks::Task;
 
 /// # Services
 ///
-/// A service runs until the member stops, or until its [`Task`] is aborted.
+/// A service runs until the member stops, until its [`Task`] is aborted, or until its topic is served again.
 impl Handle<Talk> {
     /// Serves the requests on a topic. Calls `handler` for each request in its own task, with at most `max_active`
     /// tasks at a time. The future of the handler is dropped when its caller no longer waits. A second call for the
-    /// same topic replaces the handler.
+    /// same topic replaces the handler, whose task ends after it has started the requests that it had accepted.
     ///
     /// A handler that computes or blocks for more than a second blocks its thread. The member then needs its
     /// [own thread](crate::Builder::own_thread), or other members will consider it dead.
@@ -140,7 +140,7 @@ impl Handle<Talk> {
         F: Format<Q> + Format<A> + 'static,
         R: Future<Output = ()> + Send + 'static,
     {
-        let mut requests = self.requests(topic, options)?;
+        let mut requests = self.requests_for_handler(topic, options)?;
         // Not a handle, so that the member leaves when the program drops its last one, although it still serves.
         let shared = Arc::clone(self.shared());
         Ok(self.spawn(async move {
@@ -156,6 +156,8 @@ impl Handle<Talk> {
 pub struct Requests<Q, A, F = Postcard> {
     open: OpenInbox,
     service: TypedService<Q, A, F>,
+    /// `None` unless this feeds a handler, which a later service [replaces](super::replacement).
+    is_replaced: Option<Arc<AtomicBool>>,
 }
 
 /// A request that waits for a response. Dropping it refuses the request.
@@ -165,8 +167,13 @@ pub struct Incoming<Q, A, F = Postcard> {
 }
 
 impl<Q, A, F> Requests<Q, A, F> {
-    pub(super) fn new(handle: &Handle<Talk>, service: TypedService<Q, A, F>) -> Self {
-        Self { open: OpenInbox { shared: Arc::clone(handle.shared()), inbox: service.id() }, service }
+    pub(super) fn new(
+        handle: &Handle<Talk>,
+        service: TypedService<Q, A, F>,
+        is_replaced: Option<Arc<AtomicBool>>,
+    ) -> Self {
+        let open = OpenInbox { shared: Arc::clone(handle.shared()), inbox: service.id(), is_service: true };
+        Self { open, service, is_replaced }
     }
 }
 
@@ -180,7 +187,9 @@ impl<Q, A, F: Format<Q> + Format<A>> Requests<Q, A, F> {
 
     fn poll_request(&mut self, cx: &mut Context<'_>) -> Poll<Option<Incoming<Q, A, F>>> {
         loop {
-            let Some(delivery) = ready!(self.open.poll_next(cx)) else { return Poll::Ready(None) };
+            let Some(delivery) = ready!(self.open.poll_next(cx, self.is_replaced.as_deref())) else {
+                return Poll::Ready(None);
+            };
             let shared = &self.open.shared;
             match self.service.decode(delivery) {
                 Some((Ok(value), request)) => {

@@ -4,6 +4,7 @@ use std::fmt;
 use std::future::poll_fn;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, Waker, ready};
 use std::time::Duration;
 
@@ -23,16 +24,30 @@ const CONFIRM_INTERVAL: Duration = Duration::from_secs(1);
 pub(super) struct OpenInbox {
     pub(super) shared: Arc<Shared<Talk>>,
     pub(super) inbox: InboxId,
+    pub(super) is_service: bool,
 }
 
 impl OpenInbox {
-    pub(super) fn poll_next(&self, cx: &mut Context<'_>) -> Poll<Option<Delivery>> {
-        self.shared.poll_next(self.inbox.number(), cx, |talk, now| talk.next_delivery(now, self.inbox))
+    /// Returns `None` after the end of this member, and after the backlog of a service that was replaced.
+    pub(super) fn poll_next(
+        &self,
+        cx: &mut Context<'_>,
+        is_replaced: Option<&AtomicBool>,
+    ) -> Poll<Option<Delivery>> {
+        let is_replaced = || is_replaced.is_some_and(|flag| flag.load(Ordering::Relaxed));
+        let next = |talk: &mut Talk, now| match talk.next_delivery(now, self.inbox) {
+            None if is_replaced() && !talk.has_backlog(self.inbox) => Some(None),
+            delivery => delivery.map(Some),
+        };
+        self.shared.poll_next(self.inbox.number(), cx, next).map(Option::flatten)
     }
 }
 
 impl Drop for OpenInbox {
     fn drop(&mut self) {
+        if self.is_service {
+            self.shared.remove_service(self.inbox);
+        }
         self.shared.while_lent(|talk, now| talk.close(now, self.inbox));
         self.shared.stop_waiting(self.inbox.number());
     }
@@ -116,7 +131,7 @@ pub enum Loss {
 impl<Q, F> Subscription<Q, F> {
     pub(super) fn new(handle: &Handle<Talk>, typed: TypedInbox<Q, F>) -> Self {
         Self {
-            open: OpenInbox { shared: Arc::clone(handle.shared()), inbox: typed.id() },
+            open: OpenInbox { shared: Arc::clone(handle.shared()), inbox: typed.id(), is_service: false },
             taken: Deliveries::default(),
             taken_at: Instant::ZERO,
             typed,
@@ -142,7 +157,7 @@ impl<Q, F: Format<Q>> Subscription<Q, F> {
         cx: &mut Context<'_>,
         convert: impl FnOnce(Received<Q>) -> T,
     ) -> Poll<Option<T>> {
-        let Self { open: OpenInbox { shared, inbox }, taken, taken_at, typed } = self;
+        let Self { open: OpenInbox { shared, inbox, .. }, taken, taken_at, typed } = self;
         if taken.is_empty() {
             // After the end of this member nothing is taken, so the result below is `None`.
             ready!(shared.poll_next(inbox.number(), cx, |talk, now| {
