@@ -54,12 +54,14 @@ struct Shared {
     /// Number of ready tasks at the front whose order is final.
     sorted: usize,
     timers: BTreeMap<(Instant, u64), Waker>,
+    /// Set once all tasks are dropped.
+    has_ended: bool,
 }
 
 impl Queue {
     pub(crate) fn new(now: Instant) -> Arc<Self> {
         let (new, ready, timers) = (Vec::new(), Vec::new(), BTreeMap::new());
-        Arc::new(Self(Mutex::new(Shared { now, last: 0, new, ready, sorted: 0, timers })))
+        Arc::new(Self(Mutex::new(Shared { now, last: 0, new, ready, sorted: 0, timers, has_ended: false })))
     }
 
     fn lock(&self) -> MutexGuard<'_, Shared> {
@@ -111,6 +113,10 @@ impl Runtime for VirtualRuntime {
         let mut shared = self.0.lock();
         let due = (shared.now + time, shared.next_number());
         Box::pin(Sleep { due, queue: Arc::clone(&self.0) })
+    }
+
+    fn has_ended(&self) -> bool {
+        self.0.lock().has_ended
     }
 }
 
@@ -255,6 +261,7 @@ impl Tasks {
 
     /// Drops all tasks, also new ones.
     pub(crate) fn clear(&mut self) {
+        self.queue.lock().has_ended = true;
         while let Some((_, task)) = self.all.pop_first() {
             drop(task);
         }

@@ -1,6 +1,6 @@
 //! The runtime of tokio, and the sockets that it watches.
 
-use std::future::Future;
+use std::future::{Future, pending};
 use std::pin::{Pin, pin};
 use std::task::Context;
 use std::time::{Duration, Instant};
@@ -44,6 +44,14 @@ impl Reactor for Tokio {
     fn give_way(cx: &mut Context<'_>) {
         // If the task woke itself, tokio would run it again without checking its sockets.
         let _pending = pin!(yield_now()).poll(cx);
+    }
+
+    fn is_shut_down(&self) -> bool {
+        // Tokio has no query for that, but it then cancels a new task before `spawn` returns.
+        let probe = self.0.spawn(pending::<()>());
+        let is_cancelled = probe.is_finished();
+        probe.abort();
+        is_cancelled
     }
 }
 

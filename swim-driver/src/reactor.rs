@@ -45,6 +45,11 @@ pub trait Reactor: Send + Sync + 'static {
 
     /// Wakes the task after others have run and the runtime has checked its sockets.
     fn give_way(cx: &mut Context<'_>);
+
+    /// Returns whether the runtime drops all its tasks, as at the end of `main`.
+    fn is_shut_down(&self) -> bool {
+        false
+    }
 }
 
 /// A socket registered with a runtime, which reports when it is ready.
@@ -84,6 +89,23 @@ impl<R: Reactor> Runtime for R {
             timer.await;
         })
     }
+
+    fn has_ended(&self) -> bool {
+        self.is_shut_down()
+    }
+}
+
+/// The runtime of a program whose member has its own thread, and so does not end with it.
+struct TasksOnly<R>(R);
+
+impl<R: Reactor> Runtime for TasksOnly<R> {
+    fn spawn(&self, task: Pin<Box<dyn Future<Output = ()> + Send>>) {
+        self.0.spawn(task);
+    }
+
+    fn sleep(&self, time: Duration) -> Pin<Box<dyn Future<Output = ()> + Send>> {
+        self.0.sleep(time)
+    }
 }
 
 /// Drives a machine in a task of the current runtime. The handles of the machine use the same runtime.
@@ -103,7 +125,7 @@ pub fn drive_on_thread<R: Reactor, M: Machine<Event: Send> + Send + 'static>(
     driving: Driving<M>,
     block_on: impl FnOnce(Pin<Box<dyn Future<Output = ()> + Send>>) + Send + 'static,
 ) -> io::Result<()> {
-    driving.run_on(R::current());
+    driving.run_on(TasksOnly(R::current()));
     let driver = Box::pin(async {
         // Created here, because the timer belongs to the runtime of the new thread.
         let alarm = Alarm::<R>::new(driving.clock());

@@ -29,6 +29,11 @@ pub trait Runtime: Send + Sync {
 
     /// Returns a future that is ready after `time`, counted from this call.
     fn sleep(&self, time: Duration) -> Pin<Box<dyn Future<Output = ()> + Send>>;
+
+    /// Returns whether the runtime drops all its tasks, as at the end of `main`, and the member ends with them.
+    fn has_ended(&self) -> bool {
+        false
+    }
 }
 
 pub(crate) struct Shared<M: Machine> {

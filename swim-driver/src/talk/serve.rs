@@ -344,7 +344,9 @@ impl<A, F> PendingRequest<A, F> {
 
 impl<A, F> Drop for PendingRequest<A, F> {
     fn drop(&mut self) {
-        if !self.is_answered {
+        // A refusal would blame the handler for the end of the runtime, and is never retried. The link closes next, so the
+        // caller gets `Lost`.
+        if !self.is_answered && !self.shared.has_runtime_ended() {
             let fault = CallError::refused("the handler ended without a response");
             self.shared
                 .while_lent(|talk, now| talk.answer(now, self.request.id(), RawResponse::Fault(fault)));
@@ -385,6 +387,11 @@ impl<A, F: Format<A>> ResponseSender<A, F> {
 }
 
 impl Shared<Talk> {
+    fn has_runtime_ended(&self) -> bool {
+        // A forked process must not use the runtime of its parent.
+        !self.process.is_forked() && self.runtime.get().is_some_and(|runtime| runtime.has_ended())
+    }
+
     /// Sends a response. Has no effect if the caller no longer waits.
     fn answer(&self, request: RequestId, answer: RawResponse) {
         let _sent = self.send(|state, now| state.machine.answer(now, request, answer));
