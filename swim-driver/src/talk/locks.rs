@@ -11,10 +11,10 @@ use std::time::Duration;
 use swim_core::Instant;
 use swim_talk::{ClaimId, ClaimState, LockError, LockInfo, LockSettings, LockStatus, Talk};
 
+use super::Tasks;
 use super::voter_file::VoterFile;
 use crate::clock::{SuspendDetector, Time};
 use crate::handle::Handle;
-use crate::lock::Waiters;
 use crate::state::Shared;
 
 /// Interval for checking whether the host was suspended. No timer of the driver counts that time.
@@ -320,18 +320,6 @@ struct Claim {
     shared: Arc<Shared<Talk>>,
     id: ClaimId,
     tasks: Arc<Tasks>,
-}
-
-/// The tasks that wait for a claim. The driver keeps only one waker for each claim, which is this.
-#[derive(Default)]
-struct Tasks(Waiters<()>);
-
-impl Wake for Tasks {
-    fn wake(self: Arc<Self>) {
-        for waker in self.0.take_if(|()| true) {
-            waker.wake();
-        }
-    }
 }
 
 impl Claim {

@@ -11,7 +11,7 @@ mod voter_file;
 use std::borrow::Cow;
 use std::future::poll_fn;
 use std::sync::Arc;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, Wake, Waker};
 use std::time::Duration;
 
 use swim_core::{Fact, Instant, Machine, MemberId, RegisterError};
@@ -45,7 +45,7 @@ use self::call::OpenCall;
 use crate::Error;
 use crate::handle::{Handle, WeakHandle, unexpected_end};
 use crate::limits::{Limits, Options};
-use crate::lock::Subject;
+use crate::lock::{Subject, Waiters};
 use crate::state::{Phase, Shared, State};
 use crate::tasks::Elapsed;
 
@@ -604,6 +604,36 @@ impl Shared<Talk> {
             _ => None,
         };
         reason.map_or(TellError::Send(error), TellError::Ended)
+    }
+}
+
+/// Tasks that wait for the same number of the machine. The driver keeps only one waker for each number, which is this.
+#[derive(Default)]
+struct Tasks(Waiters<()>);
+
+impl Tasks {
+    /// Polls a function that waits for that number.
+    async fn wait<T>(self: &Arc<Self>, mut poll: impl FnMut(&mut Context<'_>) -> Poll<T>) -> T {
+        let all = Waker::from(Arc::clone(self));
+        let mut poll = move || poll(&mut Context::from_waker(&all));
+        // Most parts of a response need not wait, and are spared the registration.
+        if let Poll::Ready(value) = poll() {
+            return value;
+        }
+        let waiter = self.0.register();
+        poll_fn(|cx| {
+            drop(waiter.wait((), cx.waker()));
+            poll()
+        })
+        .await
+    }
+}
+
+impl Wake for Tasks {
+    fn wake(self: Arc<Self>) {
+        for waker in self.0.take_if(|()| true) {
+            waker.wake();
+        }
     }
 }
 

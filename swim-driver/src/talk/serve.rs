@@ -3,8 +3,8 @@
 use std::fmt;
 use std::future::{Future, poll_fn};
 use std::pin::{Pin, pin};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll, ready};
 
 use futures_core::Stream;
@@ -15,7 +15,7 @@ use swim_talk::{
 };
 
 use super::subscription::OpenInbox;
-use super::trace_message;
+use super::{Tasks, trace_message};
 use crate::handle::Handle;
 use crate::state::Shared;
 use crate::tasks::Task;
@@ -198,6 +198,7 @@ impl<Q, A, F: Format<Q> + Format<A>> Requests<Q, A, F> {
                         request,
                         is_answered: false,
                         has_waited: AtomicBool::new(false),
+                        tasks: OnceLock::new(),
                     };
                     return Poll::Ready(Some(Incoming { value, pending }));
                 }
@@ -252,7 +253,12 @@ impl<Q, A, F: Format<A>> Incoming<Q, A, F> {
     /// Returns a sender for any number of responses. Call [`end`](Self::end) after the last one.
     #[must_use]
     pub fn answers(&self) -> ResponseSender<A, F> {
-        ResponseSender { shared: Arc::clone(&self.pending.shared), request: self.pending.request.clone() }
+        let PendingRequest { shared, request, .. } = &self.pending;
+        ResponseSender {
+            shared: Arc::clone(shared),
+            request: request.clone(),
+            tasks: Arc::clone(self.pending.tasks()),
+        }
     }
 
     /// Completes a request with several [responses](Self::answers).
@@ -269,7 +275,7 @@ impl<Q, A, F: Format<A>> Incoming<Q, A, F> {
 
     /// Returns when the caller no longer waits.
     pub async fn cancelled(&self) {
-        self.pending.cancelled().await;
+        self.pending.tasks().wait(|cx| self.pending.poll_cancelled(cx)).await;
     }
 
     /// Runs a handler, and sends its result. Its future is dropped when the caller no longer waits.
@@ -303,8 +309,10 @@ struct PendingRequest<A, F> {
     shared: Arc<Shared<Talk>>,
     request: TypedRequest<A, F>,
     is_answered: bool,
-    /// Set if `cancelled` may have left a waker. Otherwise the drop saves a lock.
+    /// Set if `poll_cancelled` may have left a waker. Otherwise the drop saves a lock.
     has_waited: AtomicBool,
+    /// Those that share the request, and wait for its cancellation or for room. Most requests have none.
+    tasks: OnceLock<Arc<Tasks>>,
 }
 
 impl<A, F: Format<A>> PendingRequest<A, F> {
@@ -319,26 +327,30 @@ impl<A, F: Format<A>> PendingRequest<A, F> {
 }
 
 impl<A, F> PendingRequest<A, F> {
+    fn tasks(&self) -> &Arc<Tasks> {
+        self.tasks.get_or_init(Arc::default)
+    }
+
     /// Runs a handler to its end. Returns `None` if the caller no longer waits.
     async fn until_cancelled<T>(&self, handler: impl Future<Output = T>) -> Option<T> {
-        let (mut handler, mut cancelled) = (pin!(handler), pin!(self.cancelled()));
+        let mut handler = pin!(handler);
         poll_fn(|cx| match handler.as_mut().poll(cx) {
             Poll::Ready(answer) => Poll::Ready(Some(answer)),
-            Poll::Pending => cancelled.as_mut().poll(cx).map(|()| None),
+            Poll::Pending => self.poll_cancelled(cx).map(|()| None),
         })
         .await
     }
 
-    async fn cancelled(&self) {
+    fn poll_cancelled(&self, cx: &mut Context<'_>) -> Poll<()> {
         let id = self.request.id();
         self.has_waited.store(true, Ordering::Relaxed);
         let is_over = |talk: &mut Talk, _| (!talk.is_open(id)).then_some(());
-        poll_fn(|cx| self.shared.poll_next(id.number(), cx, is_over)).await;
+        self.shared.poll_next(id.number(), cx, is_over).map(drop)
     }
 
     /// Sends the last of several responses.
     async fn end(&mut self, last: RawResponse) {
-        self.is_answered = self.shared.answer_when_read(self.request.id(), &last).await.is_ok();
+        self.is_answered = self.shared.answer_when_read(self.tasks(), self.request.id(), &last).await.is_ok();
     }
 }
 
@@ -351,7 +363,7 @@ impl<A, F> Drop for PendingRequest<A, F> {
             self.shared
                 .while_lent(|talk, now| talk.answer(now, self.request.id(), RawResponse::Fault(fault)));
         }
-        // Removes the waker of `cancelled`, because the machine may never report the number.
+        // Removes the waker of `poll_cancelled`, because the machine may never report the number.
         if *self.has_waited.get_mut() {
             self.shared.stop_waiting(self.request.id().number());
         }
@@ -362,6 +374,7 @@ impl<A, F> Drop for PendingRequest<A, F> {
 pub struct ResponseSender<A, F = Postcard> {
     shared: Arc<Shared<Talk>>,
     request: TypedRequest<A, F>,
+    tasks: Arc<Tasks>,
 }
 
 impl<A, F> ResponseSender<A, F> {
@@ -382,7 +395,7 @@ impl<A, F: Format<A>> ResponseSender<A, F> {
         let body = self.request.encode(value)?;
         trace_message("a response", &body);
         let part = RawResponse::Part(body);
-        self.shared.answer_when_read(self.request.id(), &part).await
+        self.shared.answer_when_read(&self.tasks, self.request.id(), &part).await
     }
 }
 
@@ -398,8 +411,13 @@ impl Shared<Talk> {
     }
 
     /// Sends one of several responses, or their end, when the caller has read enough.
-    async fn answer_when_read(&self, request: RequestId, answer: &RawResponse) -> Result<(), CallError> {
-        let answered = poll_fn(|cx| self.poll_answer(cx, request, answer)).await;
+    async fn answer_when_read(
+        &self,
+        tasks: &Arc<Tasks>,
+        request: RequestId,
+        answer: &RawResponse,
+    ) -> Result<(), CallError> {
+        let answered = tasks.wait(|cx| self.poll_answer(cx, request, answer)).await;
         answered.map_err(|error| match error {
             ResponseError::Closed => CallErrorKind::Cancelled.into(),
             error => CallError::refused(&error.to_string()),
