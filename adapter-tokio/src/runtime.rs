@@ -1,6 +1,7 @@
 //! The runtime of tokio, and the sockets that it watches.
 
 use std::future::{Future, pending};
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::pin::{Pin, pin};
 use std::task::Context;
 use std::time::{Duration, Instant};
@@ -52,6 +53,11 @@ impl Reactor for Tokio {
         let is_cancelled = probe.is_finished();
         probe.abort();
         is_cancelled
+    }
+
+    fn runtime_id(&self) -> Option<u64> {
+        // The id is opaque. A collision would only make a member give up as early as one that shares its runtime.
+        Some(BuildHasherDefault::<DefaultHasher>::default().hash_one(self.0.id()))
     }
 }
 

@@ -5,7 +5,8 @@ use std::future::{Future, poll_fn};
 use std::io;
 use std::mem;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::task::{Context, Poll, Wake, Waker, ready};
 use std::thread;
 use std::time::{Duration, Instant as StdInstant};
@@ -49,6 +50,12 @@ pub trait Reactor: Send + Sync + 'static {
     /// Returns whether the runtime drops all its tasks, as at the end of `main`.
     fn is_shut_down(&self) -> bool {
         false
+    }
+
+    /// Returns a number that differs between the runtimes of a process. Without one, a member that ends with its runtime
+    /// assumes that its peers end with it, and gives up soon if they are silent.
+    fn runtime_id(&self) -> Option<u64> {
+        None
     }
 }
 
@@ -109,10 +116,22 @@ impl<R: Reactor> Runtime for TasksOnly<R> {
 }
 
 /// Drives a machine in a task of the current runtime. The handles of the machine use the same runtime.
-pub fn drive<R: Reactor, M: Machine<Event: Send> + Send + 'static>(driving: Driving<M>) {
+pub fn drive<R: Reactor, M: Machine<Event: Send> + Send + 'static>(mut driving: Driving<M>) {
     driving.run_on(R::current());
+    driving.drivers_in_runtime = R::current().runtime_id().map(count_driver);
     let alarm = Alarm::<R>::new(driving.clock());
     R::current().start(run(driving, alarm));
+}
+
+/// Counts a new driver of a runtime. Returns the counter, which lasts for as long as one of its drivers does.
+fn count_driver(runtime: u64) -> Arc<AtomicUsize> {
+    static COUNTERS: Mutex<BTreeMap<u64, Weak<AtomicUsize>>> = Mutex::new(BTreeMap::new());
+    let mut counters = COUNTERS.lock().unwrap_or_else(PoisonError::into_inner);
+    counters.retain(|_, counter| counter.strong_count() > 0);
+    let counter = counters.get(&runtime).and_then(Weak::upgrade).unwrap_or_default();
+    counters.insert(runtime, Arc::downgrade(&counter));
+    counter.fetch_add(1, Ordering::Relaxed);
+    counter
 }
 
 /// Like [`drive`], on a new thread, where `block_on` runs a future to its end and watches sockets and timers. The tasks of

@@ -4,6 +4,7 @@ use std::cell::Cell;
 use std::fmt;
 use std::mem;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::task::{Context, Poll, Waker};
 use std::thread;
 use std::time::{Duration, Instant as StdInstant};
@@ -27,8 +28,8 @@ use crate::streams::Stream;
 const LEAVE_MAX: Duration = Duration::from_secs(3);
 /// Time without a datagram after which no other member is expected to respond.
 const SILENCE_MAX: Duration = Duration::from_millis(300);
-/// Time in which a member that is not on a loopback address must get any input, if it has messages to deliver. Longer
-/// than the interval of probes, whose acks count.
+/// Time in which a member that is not on a loopback address must get any input, if it has messages to deliver and shares
+/// its runtime. Longer than the interval of probes, whose acks count.
 const FIRST_INPUT_MAX: Duration = Duration::from_millis(1_500);
 /// Time between two turns while a machine leaves without a runtime.
 const LEAVE_INTERVAL: Duration = Duration::from_millis(5);
@@ -56,7 +57,14 @@ pub(crate) fn start_on<M: Machine>(
     (
         handle,
         events,
-        Driving { shared, clock, has_own_thread: false, farewell: options.farewell, deliver: None },
+        Driving {
+            shared,
+            clock,
+            has_own_thread: false,
+            farewell: options.farewell,
+            deliver: None,
+            drivers_in_runtime: None,
+        },
     )
 }
 
@@ -70,6 +78,8 @@ pub struct Driving<M: Machine> {
     pub(crate) farewell: Option<fn(&mut M, Instant)>,
     /// Precedes that: makes the machine leave once its messages have arrived.
     pub(crate) deliver: Option<fn(&mut M, Instant)>,
+    /// Number of drivers that were started in its runtime, including this one and those that have ended; `None` if unknown.
+    pub(crate) drivers_in_runtime: Option<Arc<AtomicUsize>>,
 }
 
 /// A socket that an adapter waits for.
@@ -160,9 +170,16 @@ impl<M: Machine> Driving<M> {
         if self.shared.while_lent(deliver).is_none() || !self.shared.lock().is_delivering() {
             return;
         }
-        // The receivers may be members of the same runtime, which no longer respond.
+        let is_alone =
+            self.drivers_in_runtime.as_ref().is_some_and(|count| count.load(Ordering::Relaxed) == 1);
         let is_remote = self.shared.local_addr.as_ip().is_some_and(|addr| !addr.ip().is_loopback());
-        let patience = if is_remote { FIRST_INPUT_MAX } else { SILENCE_MAX };
+        let patience = match (is_alone, is_remote) {
+            // The machine bounds its own leave.
+            (true, _) => Duration::MAX,
+            // The receivers may be members of the same runtime, which no longer respond.
+            (false, true) => FIRST_INPUT_MAX,
+            (false, false) => SILENCE_MAX,
+        };
         let mut silence = Silence::resume(monotonic());
         let mut first_inputs = None;
         while let Some(mut turn) = self.turn(Waker::noop()) {
