@@ -194,16 +194,17 @@ impl<M: Membership> Handle<M> {
         self.owner.inner.contact()
     }
 
-    /// Leaves the cluster, then shuts down. Returns whether the node has ended by itself within `timeout`: after others
-    /// have confirmed that it left, or after its [`leave_timeout`](swim_core::Config::leave_timeout).
-    /// [`Node::leave_confirmations`] distinguishes the two.
+    /// Leaves the cluster, then shuts down. Returns whether all has arrived and the leave was announced. It waits for the
+    /// confirmations of other members until `timeout`, and [`Node::leave_confirmations`] counts them.
     ///
     /// A member that exchanges messages first completes the requests in progress, and waits until all that it has sent or
     /// written has arrived. If that takes too long, the result is `false`, and a warning in the log says what is missing.
     /// The last second of `timeout`, or the second half of a shorter one, is reserved to notify the other members.
     #[allow(clippy::must_use_candidate, reason = "a program that exits does not need the result")]
     pub fn leave(&self, timeout: Duration) -> bool {
-        let left = block_on_timeout(timeout, self.owner.inner.leave_by_deadline(timeout)).unwrap_or(false);
+        let inner = &self.owner.inner;
+        let left = block_on_timeout(timeout, inner.leave_by_deadline(timeout));
+        let left = left.unwrap_or_else(|| block_on(inner.end_leave()));
         self.shutdown();
         left
     }

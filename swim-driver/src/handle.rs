@@ -335,6 +335,12 @@ impl<M: Membership> Handle<M> {
         if let Ok(left) = self.timeout(time.clamp(NOTICE_TIME, LEAVE_TIME_MAX), leave).await {
             return left;
         }
+        self.end_leave().await
+    }
+
+    /// Ends a [leave](Self::leave_by_deadline) whose time is over, and returns its result. For callers with their own timer.
+    #[doc(hidden)]
+    pub async fn end_leave(&self) -> bool {
         self.shutdown().await;
         self.with(|member, _| {
             member.node().local().state() == swim_core::State::Left && member.leave_warning().is_none()
