@@ -1,14 +1,15 @@
 //! The blocking handle of a running machine, and its events.
 
+use std::cell::Cell;
 use std::fmt;
-use std::pin::Pin;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
-use std::thread::JoinHandle;
+use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 use swim_core::{
     Addr, Ban, BanOutcome, Instant, Machine, MemberId, Membership, Name, Node, Peer, Roster, SetRegisters,
 };
+use swim_driver::internal::LastDrop;
 use swim_driver::{ChannelState, Error, IoStats, Value};
 
 use crate::wait::{block_on, block_on_timeout};
@@ -73,17 +74,30 @@ struct Owner<M: Machine> {
     /// Set if the machine ends by itself after the last handle was dropped.
     leaves: bool,
     /// Dropped after `inner`, whose drop starts the leave.
-    _delivery: Delivery,
+    _delivery: Delivery<M>,
 }
 
-/// Blocks when it is dropped, until the messages of a machine that leaves have arrived. The process may end next.
-struct Delivery(Mutex<Pin<Box<dyn Future<Output = ()> + Send>>>);
+/// Blocks when it is dropped, until a machine that leaves has finished its requests and messages. The process may end next.
+struct Delivery<M: Machine>(LastDrop<M>);
 
-impl Drop for Delivery {
+thread_local! {
+    /// Set on a thread that takes requests. It must not wait for their responses, which it may have yet to send.
+    pub(crate) static TAKES_REQUESTS: Cell<bool> = const { Cell::new(false) };
+}
+
+impl<M: Machine> Drop for Delivery<M> {
     fn drop(&mut self) {
-        if !std::thread::panicking() {
-            block_on(self.0.get_mut().unwrap_or_else(PoisonError::into_inner));
+        if thread::panicking() {
+            // After a panic of another thread, the driver goes on with the leave.
+            if thread::current().name() == Some("main") {
+                self.0.warn_of_panic();
+            }
+            return;
         }
+        if !TAKES_REQUESTS.get() {
+            block_on(self.0.drained());
+        }
+        block_on(self.0.delivered());
     }
 }
 
@@ -295,11 +309,8 @@ impl<M: Membership> Handle<M> {
 
 /// # The machine and its driver
 impl<M: Machine> Handle<M> {
-    pub(crate) fn new(inner: swim_driver::Handle<M>, thread: JoinHandle<()>, leaves: bool) -> Self
-    where
-        M: Machine<Event: Send> + Send + 'static,
-    {
-        let delivery = Delivery(Mutex::new(Box::pin(inner.delivered())));
+    pub(crate) fn new(inner: swim_driver::Handle<M>, thread: JoinHandle<()>, leaves: bool) -> Self {
+        let delivery = Delivery(inner.last_drop());
         Self {
             owner: Arc::new(Owner { inner, thread: Mutex::new(Some(thread)), leaves, _delivery: delivery }),
         }

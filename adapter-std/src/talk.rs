@@ -74,6 +74,7 @@ pub use swim_talk::{
 #[allow(deprecated, reason = "former functions stay available")]
 pub use crate::deprecated::{serve, serve_many};
 use crate::driver::{drive, run};
+use crate::handle::TAKES_REQUESTS;
 pub use crate::locks::{Lease, Locks};
 use crate::wait::{block_on, block_on_timeout};
 use crate::{Error, Events, Handle, WeakHandle};
@@ -94,7 +95,8 @@ pub type Builder = swim_driver::Builder<(Handle<Talk>, Events<Talk>)>;
 
 /// Configures a member that exchanges messages, in the same way as [`crate::member`]. Its handle also has the functions
 /// for messages. When the last handle is dropped, the member completes the requests in progress, for up to 1 s,
-/// delivers its messages, and then leaves. The drop blocks until they have arrived, for up to 8 s.
+/// delivers its messages, and then leaves. The drop blocks until they have arrived, for up to 8 s. On a thread that takes
+/// requests itself, it does not wait for their responses.
 pub fn member(cluster: &str, name: &str, keys: impl Into<Keyring>) -> Builder {
     Builder::talking(cluster, name, keys, |handle, events, driving| run(handle, events, driving, true))
 }
@@ -313,6 +315,7 @@ impl<Q, A, F: Format<Q> + Format<A>> Requests<Q, A, F> {
     /// Blocks until the next request. Returns `None` after `timeout`, or if this member has ended.
     #[must_use]
     pub fn next_timeout(&mut self, timeout: Duration) -> Option<Incoming<Q, A, F>> {
+        TAKES_REQUESTS.set(true);
         block_on_timeout(timeout, self.0.next()).flatten()
     }
 }
@@ -321,6 +324,7 @@ impl<Q, A, F: Format<Q> + Format<A>> Iterator for Requests<Q, A, F> {
     type Item = Incoming<Q, A, F>;
 
     fn next(&mut self) -> Option<Incoming<Q, A, F>> {
+        TAKES_REQUESTS.set(true);
         block_on(self.0.next())
     }
 }

@@ -28,7 +28,7 @@ use crate::outbox::Outbox;
 use crate::routes::{SystemRoutes, follow_selector, ipv4_fallback, is_interface, select_address};
 use crate::selector::Selector;
 use crate::sockets::Sockets;
-use crate::state::{LossWarning, Shared};
+use crate::state::{LossWarning, Shared, State};
 use crate::state_file::{StateFile, absolute};
 use crate::transport::{self, Transport};
 use crate::turn::{Driving, start_on};
@@ -259,7 +259,7 @@ impl<S> Builder<S> {
                         node.leave(now);
                     }
                 };
-                launch.start(node, options, Some(deliver), run, carry)
+                launch.start(node, options, Some(deliver), |_| {}, run, carry)
             }
             #[cfg(feature = "talk")]
             Kind::Talk(run, carry, start) => start(launch, node, self.messages, run, carry),
@@ -459,7 +459,22 @@ impl Launch {
         let talk = Talk::new(node, config)?;
         let mut options = crate::talk::options();
         options.limits = options.limits.with_room_for(config.max_links);
-        self.start(talk, options, Some(Talk::leave_without_serving), run, carry)
+        self.start(
+            talk,
+            options,
+            Some(Talk::leave_without_serving),
+            |state| {
+                state.draining = Some(|talk| talk.is_draining().into());
+                state.panic_warning = Some(|talk| {
+                    Some(format!(
+                        "a panic has ended this member before all had arrived: {}",
+                        talk.undelivered()?
+                    ))
+                });
+            },
+            run,
+            carry,
+        )
     }
 
     fn start<S, M>(
@@ -467,6 +482,7 @@ impl Launch {
         machine: M,
         options: Options<M>,
         deliver: Option<fn(&mut M, Instant)>,
+        configure: fn(&mut State<M>),
         run: Start<S, M>,
         carry: Carry<M>,
     ) -> Result<S, Error>
@@ -496,6 +512,7 @@ impl Launch {
         });
         shared.lock().delivering = Some(|member| member.is_delivering().into());
         shared.lock().loss_warning = Some(LossWarning::new(M::node));
+        configure(&mut shared.lock());
         let started = run(handle.clone(), events, driving)?;
         if let Some(carry) = carry {
             carry.into_inner().unwrap_or_else(PoisonError::into_inner)(&shared)?;

@@ -14,6 +14,7 @@ use swim_core::{
 
 use crate::events::{Changes, Events, Watch};
 use crate::io::Binding;
+use crate::last_drop::LastDrop;
 use crate::limits::IoStats;
 use crate::state::{Phase, Shared, State, Version};
 use crate::{Error, sockets};
@@ -554,25 +555,11 @@ impl<M: Machine> Handle<M> {
         self.closed().await;
     }
 
-    /// Returns a future that is ready unless the machine leaves and still waits for its messages. It does not keep the
-    /// machine running. For adapters, whose threads end with the process.
+    /// Returns a view of the leave that follows the drop of the last handle. For adapters whose threads end with the process.
     #[doc(hidden)]
-    pub fn delivered(&self) -> impl Future<Output = ()> + use<M> {
-        let shared = Arc::clone(&self.owner.shared);
-        async move {
-            let Some(waiter) = shared.lock_unless_forked().map(|state| state.watchers.register()) else {
-                return;
-            };
-            poll_fn(|cx| {
-                let mut state = shared.lock();
-                let Some(current) = state.delivering.filter(|_| state.is_delivering()) else {
-                    return Poll::Ready(());
-                };
-                state.deferred.drop_wakers(waiter.wait(Version { current, seen: 1 }, cx.waker()));
-                Poll::Pending
-            })
-            .await;
-        }
+    #[must_use]
+    pub fn last_drop(&self) -> LastDrop<M> {
+        LastDrop(Arc::clone(self.shared()))
     }
 
     /// Waits until the machine has ended, the driver has stopped, all descriptors are closed and the state is saved.

@@ -63,6 +63,7 @@ mod events;
 mod io;
 mod key;
 mod key_text;
+mod last_drop;
 mod limits;
 mod lock;
 mod outbox;
@@ -103,12 +104,13 @@ pub use tasks::{Elapsed, Task};
 pub use transport::Transport;
 pub use turn::{Driving, Interest, Simulated, Source, Turn, simulate, start};
 
-/// The parts of [`Builder`] that the program `swim` uses, too. They can change in any release.
+/// The parts of [`Builder`] that the program `swim` uses, too, and what only our adapters need. They can change in any release.
 #[doc(hidden)]
 pub mod internal {
     pub use crate::address::*;
     pub use crate::discovery::*;
     pub use crate::key_text::*;
+    pub use crate::last_drop::LastDrop;
     pub use crate::routes::*;
     pub use crate::selector::*;
     pub use crate::sockets::can_reach;

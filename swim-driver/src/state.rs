@@ -87,6 +87,10 @@ pub(crate) struct State<M: Machine> {
     pub(crate) end_warning: Option<fn(&M) -> Option<String>>,
     /// Returns 1 while the machine leaves and waits for its messages, and otherwise 0.
     pub(crate) delivering: Option<fn(&M) -> u64>,
+    /// Likewise, while it leaves and waits for anything before the announcement.
+    pub(crate) draining: Option<fn(&M) -> u64>,
+    /// Returns the warning to log if a panic ends the machine with undelivered messages.
+    pub(crate) panic_warning: Option<fn(&M) -> Option<String>>,
     /// Time of a turn that a task needs, although the machine has no deadline then.
     pub(crate) alarm: Option<Instant>,
     /// Returns the next warning of the machine for the log.
@@ -191,6 +195,8 @@ impl<M: Machine> Shared<M> {
             name: None,
             end_warning: None,
             delivering: None,
+            draining: None,
+            panic_warning: None,
             alarm: None,
             next_warning: None,
             loss_warning: None,

@@ -274,6 +274,11 @@ impl<M: Machine> Drop for Driving<M> {
         if !self.shared.process.is_forked() {
             // Bound first, so that the transport is dropped without the lock.
             let sender = self.shared.lock().last_sender.take();
+            if thread::panicking() {
+                // It gets no time to leave, and so no warning of a leave.
+                let mut state = self.shared.lock();
+                state.end_warning = state.panic_warning.or(state.end_warning);
+            }
             self.deliver();
             self.leave(sender.as_ref());
             // Under a lock of its own, so that its warning is logged before a task can see the end.
