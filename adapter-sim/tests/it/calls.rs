@@ -1,15 +1,20 @@
 //! How calls end, and what their results say about the handlers.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::future::pending;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 use std::time::Duration;
 
-use adapter_sim::Cluster;
-use adapter_sim::talk::{CallErrorKind, CallOptions, Dest, Topic, TypedCallEvent};
+use adapter_sim::talk::{
+    CallErrorKind, CallOptions, Dest, SubscribeOptions, Talk, Topic, TypedCallEvent, WhenFull,
+};
+use adapter_sim::{Cluster, Handle, Kernel, Task};
 
 use crate::{kept, secs};
 
 const ROWS: Topic<u32, u32> = Topic::new("rows");
+const WORK: Topic<String, u32> = Topic::new("work");
 
 const fn millis(millis: u64) -> Duration {
     Duration::from_millis(millis)
@@ -75,4 +80,298 @@ fn a_complete_stream_has_no_error_if_it_is_read_after_the_end_of_its_member() {
             assert!(!items.iter().any(|item| matches!(item, TypedCallEvent::Fault(..))), "{items:?}");
         }
     }
+}
+
+/// Numbers of handlers.
+#[derive(Default)]
+struct Jobs {
+    started: AtomicU32,
+    finished: AtomicU32,
+}
+
+impl Jobs {
+    fn counts(&self) -> (u32, u32) {
+        (self.started.load(Relaxed), self.finished.load(Relaxed))
+    }
+
+    /// Serves `WORK` with a handler that takes this time.
+    fn serve(&'static self, cluster: &Handle<Talk>, options: SubscribeOptions, time: Duration) -> Task<()> {
+        let handle = cluster.clone();
+        let handler = move |_, _| {
+            self.started.fetch_add(1, Relaxed);
+            let work = handle.sleep(time);
+            async move {
+                work.await;
+                Ok(self.finished.fetch_add(1, Relaxed))
+            }
+        };
+        cluster.serve_with(&WORK, options, handler).unwrap()
+    }
+
+    /// Starts members with one such handler each.
+    fn spawn(cluster: &mut Cluster, count: usize, time: Duration) -> &'static Self {
+        let jobs = kept::<Self>();
+        for number in 0..count {
+            cluster.spawn(&format!("server-{number}"), move |cluster| async move {
+                jobs.serve(&cluster, SubscribeOptions::new().max_active(1), time);
+                pending().await
+            });
+        }
+        jobs
+    }
+}
+
+/// Calls all of these servers and two subscribers. Returns the result, and the time that it has taken.
+fn ask_all(servers: usize, work: Duration, max_direct: usize) -> (Result<u32, CallErrorKind>, Duration) {
+    let mut cluster = Cluster::new(1);
+    cluster.talk.max_direct = max_direct;
+    let jobs = Jobs::spawn(&mut cluster, servers, work);
+    for name in ["reader-0", "reader-1"] {
+        cluster.spawn(name, |cluster| async move {
+            let _subscription = cluster.subscribe(&[&WORK], SubscribeOptions::new())?;
+            pending().await
+        });
+    }
+    let result = kept::<Cell<_>>();
+    cluster.spawn("caller", move |cluster| async move {
+        cluster.sleep(secs(3)).await;
+        let began = cluster.now();
+        let response = cluster.ask(Dest::All, &WORK, &String::new()).await;
+        result.set(Some((response.map_err(|error| error.kind()), cluster.now().since(began))));
+        pending().await
+    });
+    cluster.run_for(secs(10));
+    assert_eq!(jobs.counts().0 as usize, servers);
+    result.get().unwrap()
+}
+
+#[test]
+fn a_rejection_is_not_the_result_of_a_call_while_other_members_handle_it() {
+    for max_direct in [64, 2] {
+        assert_eq!(ask_all(3, millis(300), max_direct).0.err(), None);
+        assert_eq!(ask_all(3, secs(60), max_direct).0, Err(CallErrorKind::TimedOut));
+    }
+}
+
+#[test]
+fn a_call_that_all_members_reject_has_not_run() {
+    let (result, time) = ask_all(0, Duration::ZERO, 64);
+    assert_eq!(result, Err(CallErrorKind::NoHandler));
+    assert!(time < millis(1_100), "{time:?}");
+}
+
+/// Calls five servers twice, and ends while the first call runs and the second one is queued. Returns their counts.
+fn jobs_of_a_tool(options: CallOptions, leaves: bool, max_direct: usize) -> (u32, u32) {
+    let mut cluster = Cluster::new(1);
+    cluster.talk.max_direct = max_direct;
+    let jobs = Jobs::spawn(&mut cluster, 5, secs(2));
+    cluster.spawn("tool", move |cluster| async move {
+        cluster.sleep(secs(3)).await;
+        let _calls = (
+            cluster.ask_many(Dest::All, &WORK, &String::new(), options),
+            cluster.ask_with(Dest::All, &WORK, &String::new(), options),
+        );
+        cluster.sleep(millis(100)).await;
+        if leaves {
+            cluster.leave().await;
+        } else {
+            cluster.abort();
+        }
+        Ok(())
+    });
+    cluster.run_for(secs(10));
+    jobs.counts()
+}
+
+#[test]
+fn handlers_that_run_to_their_end_survive_their_caller() {
+    for (leaves, max_direct) in [(true, 64), (false, 64), (true, 2)] {
+        assert_eq!(jobs_of_a_tool(CallOptions::new().run_to_end(), leaves, max_direct), (10, 10));
+    }
+}
+
+#[test]
+fn other_handlers_end_with_their_caller_and_all_end_at_the_timeout() {
+    for max_direct in [64, 2] {
+        assert_eq!(jobs_of_a_tool(CallOptions::new(), true, max_direct).1, 0);
+        assert_eq!(
+            jobs_of_a_tool(CallOptions::new().run_to_end().timeout(secs(3)), true, max_direct),
+            (10, 5)
+        );
+    }
+}
+
+#[test]
+fn a_stream_that_survives_its_caller_ends_with_its_credit_and_fails_no_flush() {
+    for (rows, completes) in [(3, 1), (u32::MAX, 0)] {
+        let mut cluster = Cluster::new(1);
+        let (complete, flushed) = (kept::<AtomicU32>(), kept::<Cell<_>>());
+        cluster.spawn("server", move |cluster| async move {
+            let handle = cluster.clone();
+            cluster.serve_many(&ROWS, 1, move |rows, mut sender| {
+                let pause = handle.sleep(secs(1));
+                async move {
+                    sender.send(&0).await?;
+                    pause.await;
+                    for row in 1..rows {
+                        sender.send(&row).await?;
+                    }
+                    complete.fetch_add(1, Relaxed);
+                    Ok(())
+                }
+            })?;
+            cluster.sleep(secs(5)).await;
+            assert_eq!(cluster.with(|talk, _| talk.load().handlers_running), 0);
+            flushed.set(Some(cluster.flush(secs(1)).await.is_ok()));
+            pending().await
+        });
+        cluster.spawn("tool", move |cluster| async move {
+            cluster.sleep(secs(2)).await;
+            let options = CallOptions::new().run_to_end().timeout(secs(60));
+            let _responses = cluster.ask_many(Dest::Any, &ROWS, &rows, options);
+            cluster.sleep(millis(500)).await;
+            cluster.abort();
+            Ok(())
+        });
+        cluster.run_for(secs(10));
+        assert_eq!((complete.load(Relaxed), flushed.get()), (completes, Some(true)));
+    }
+}
+
+#[test]
+fn a_cancellation_does_not_overtake_its_long_request() {
+    let mut cluster = Cluster::new(1);
+    // The socket takes a whole request, so it can no longer be withdrawn.
+    cluster.network.set_kernel(Kernel::Linux);
+    cluster.network.set_stream_bandwidth(Some(1_000_000));
+    let jobs = Jobs::spawn(&mut cluster, 1, millis(500));
+    cluster.spawn("caller", move |cluster| async move {
+        cluster.sleep(secs(2)).await;
+        let (server, long) = (Dest::named("server-0"), "x".repeat(200_000));
+        cluster.ask(server, &WORK, &String::new()).await?;
+        for wait in [10, 50, 100, 150, 200, 300] {
+            assert!(cluster.timeout(millis(wait), cluster.ask(server, &WORK, &long)).await.is_err());
+            cluster.sleep(secs(1)).await;
+        }
+        assert_eq!(cluster.ask(server, &WORK, &long).await, Ok(1), "only the first handler has finished");
+        pending().await
+    });
+    cluster.run_for(secs(15));
+    assert_eq!(jobs.counts().1, 2);
+}
+
+#[test]
+fn a_replaced_handler_does_not_return_when_its_successor_is_aborted() {
+    // With a backlog, the first handler is still running when the second one ends.
+    for backlog in [0, 10] {
+        let mut cluster = Cluster::new(1);
+        let (first, kind) = (kept::<Jobs>(), kept::<Cell<_>>());
+        cluster.spawn("server", move |cluster| async move {
+            first.serve(&cluster, SubscribeOptions::new().max_active(1), secs(1));
+            for _ in 0..backlog {
+                cluster.tell(Dest::Any, &WORK, &String::new())?;
+            }
+            cluster.sleep(millis(1)).await;
+            kept::<Jobs>().serve(&cluster, SubscribeOptions::new(), secs(1)).abort();
+            cluster.sleep(millis(1)).await;
+            kind.set(cluster.ask(Dest::Any, &WORK, &String::new()).await.err().map(|error| error.kind()));
+            pending().await
+        });
+        cluster.run_for(secs(10));
+        assert_eq!(kind.get(), Some(CallErrorKind::NoHandler));
+    }
+}
+
+#[test]
+fn a_replaced_handler_finishes_its_backlog_and_holds_up_no_publisher() {
+    let mut cluster = Cluster::new(1);
+    let (first, second, has_ended) = (kept::<Jobs>(), kept::<Jobs>(), kept::<Cell<bool>>());
+    cluster.spawn("server", move |cluster| async move {
+        let options = SubscribeOptions::new().messages_as_requests().when_full(WhenFull::Wait).max_active(1);
+        let task = first.serve(&cluster, options, millis(100));
+        cluster.sleep(millis(2_150)).await;
+        second.serve(&cluster, options, millis(1));
+        task.await;
+        has_ended.set(true);
+        pending().await
+    });
+    cluster.spawn("publisher", |cluster| async move {
+        cluster.sleep(secs(2)).await;
+        for number in 0..310 {
+            if number == 10 {
+                cluster.sleep(millis(300)).await;
+            }
+            cluster.publish(&WORK, &"x".repeat(10_000)).await?;
+        }
+        pending().await
+    });
+    cluster.run_for(secs(6));
+    assert_eq!((first.counts(), second.counts(), has_ended.get()), ((10, 10), (300, 300), true));
+}
+
+#[test]
+fn a_stream_of_requests_resumes_when_its_successor_is_dropped() {
+    let mut cluster = Cluster::new(1);
+    let value = kept::<Cell<_>>();
+    cluster.spawn("server", move |cluster| async move {
+        let mut first = cluster.requests(&ROWS, SubscribeOptions::new())?;
+        drop(cluster.requests(&ROWS, SubscribeOptions::new())?);
+        let _call = cluster.ask(Dest::Any, &ROWS, &7);
+        value.set(first.next().await.map(|request| *request.value()));
+        pending().await
+    });
+    cluster.run_for(secs(1));
+    assert_eq!(value.get(), Some(7));
+}
+
+#[test]
+fn a_request_is_lost_if_the_end_of_main_drops_its_handler_and_refused_if_the_program_does() {
+    for (drops, expected) in [(false, CallErrorKind::Lost), (true, CallErrorKind::Refused)] {
+        let mut cluster = Cluster::new(1);
+        let kind = kept::<Cell<_>>();
+        cluster.spawn("caller", move |cluster| async move {
+            cluster.sleep(secs(2)).await;
+            kind.set(cluster.ask(Dest::Any, &ROWS, &1).await.err().map(|error| error.kind()));
+            pending().await
+        });
+        cluster.exits = true;
+        cluster.spawn("server", move |cluster| async move {
+            let request = cluster.requests(&ROWS, SubscribeOptions::new())?.next().await.unwrap();
+            if !drops {
+                cluster.spawn(request.run(|_, _| pending()));
+                cluster.sleep(millis(100)).await;
+            }
+            Ok(())
+        });
+        cluster.run_for(secs(10));
+        assert_eq!(kind.get(), Some(expected));
+    }
+}
+
+#[test]
+fn two_tasks_can_wait_to_respond_to_one_request_and_for_its_cancellation() {
+    const PAGES: Topic<(), String> = Topic::new("pages");
+    let mut cluster = Cluster::new(1);
+    let ended = kept::<AtomicU32>();
+    cluster.spawn("server", move |cluster| async move {
+        let mut requests = cluster.requests(&PAGES, SubscribeOptions::new())?;
+        let responses = cluster.ask_many(Dest::Any, &PAGES, &(), CallOptions::new());
+        let request = Arc::new(requests.next().await.unwrap());
+        for _ in 0..2 {
+            let (mut sender, request) = (request.answers(), Arc::clone(&request));
+            cluster.spawn(async move {
+                while sender.send(&"x".repeat(100_000)).await.is_ok() {}
+                ended.fetch_add(1, Relaxed);
+            });
+            cluster.spawn(async move {
+                request.cancelled().await;
+                ended.fetch_add(1, Relaxed);
+            });
+        }
+        cluster.sleep(secs(1)).await;
+        drop(responses);
+        pending().await
+    });
+    cluster.run_for(secs(2));
+    assert_eq!(ended.load(Relaxed), 4);
 }
