@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use swim_core::{Instant, MemberId};
 use swim_talk::{
-    Bytes, CallError, CallEvent, CallId, CallOptions, Message, RawResponse, Request, RequestId, ResponseError,
+    Bytes, CallError, CallEvent, CallId, CallOptions, Message, Raw, RawResponse, Request, RequestId,
+    ResponseError, Topic, TypedCall,
 };
 
 use super::{JOBS, Program, TOPICS, To, body, origin};
@@ -26,6 +27,8 @@ struct PendingCall {
     /// Number of parts that have arrived from each member.
     arrived: BTreeMap<MemberId, u64>,
     fault: Option<CallError>,
+    /// What `ask` would say, from the first reply that decides its result.
+    may_have_run: Option<bool>,
 }
 
 /// A request, and how it is to be served.
@@ -90,6 +93,7 @@ impl Program {
             parts,
             arrived: BTreeMap::new(),
             fault: None,
+            may_have_run: None,
         };
         self.calls.0.insert(id.number(), call);
         self.step(now);
@@ -125,6 +129,12 @@ impl Program {
 impl PendingCall {
     /// Records a reply. If it was the last one, returns how the call has ended.
     fn receive(&mut self, reply: CallEvent) -> Option<Ended> {
+        if self.is_many && self.may_have_run.is_none() {
+            let topic = Topic::<Bytes, Bytes, Raw>::new("");
+            let result = TypedCall::new(self.id, &topic, &topic.id()).result_of(reply.clone());
+            self.may_have_run =
+                result.map(|result| result.err().is_none_or(|error| error.kind().may_have_run()));
+        }
         match reply {
             CallEvent::Answer { from, last: false, .. } => {
                 *self.arrived.entry(from).or_default() += 1;
@@ -153,7 +163,7 @@ impl PendingCall {
                     Some(fault) => format!("not all members answered: {fault}"),
                     None => format!("{} members did not answer in time", unanswered.len()),
                 };
-                Some(Ended::Failed { text, may_have_run: true })
+                Some(Ended::Failed { text, may_have_run: self.may_have_run.expect("`Done` decides a call") })
             }
             _ => None,
         }
