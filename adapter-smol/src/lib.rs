@@ -28,7 +28,8 @@
 //! ```
 //!
 //! All members share one key. Create it with `swim keygen --suite aes-256-gcm cluster.key`. The first member needs no
-//! `join`. A member leaves the cluster when its last [`Handle`] is dropped.
+//! `join`. A member leaves the cluster when its last [`Handle`] is dropped. The process does not wait for that, so await
+//! [`leave`](Handle::leave) before `main` returns.
 //!
 //! The next example runs two members in one process, and one reads a register of the other:
 //!

@@ -77,8 +77,8 @@ impl Handle<Talk> {
     /// [asks for that](SubscribeOptions::messages_as_requests).
     ///
     /// Waits for the [join](Self::joined), and while an inbox is full whose subscriber lets senders
-    /// [wait](swim_talk::WhenFull::Wait). Returns the number of members with the topic, which can be 0. The message is not
-    /// sent before the future is polled, or if the future is dropped while it waits.
+    /// [wait](swim_talk::WhenFull::Wait). Returns the number of members that subscribe to the topic or serve it, which
+    /// can be 0. The message is not sent before the future is polled, or if the future is dropped while it waits.
     ///
     /// # Errors
     ///
