@@ -106,3 +106,24 @@ fn members_that_end_with_their_runtime_wait_only_once_for_a_response() {
     let waited = before.iter().zip(turns()).filter(|(before, after)| after - *before > 10).count();
     assert!(waited < 4, "{waited} members waited");
 }
+
+#[test]
+fn members_that_share_a_runtime_do_not_wait_long_for_each_other_to_confirm_messages() {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
+    let start = |name: &str| member("runtimes", name, Key::from_bytes([7; 32])).bind("127.0.0.1:0");
+    let members = runtime.block_on(async {
+        let (alice, _) = start("alice").spawn().expect("it starts");
+        let (bob, _) = start("bob").join(alice.local_addr()).spawn().expect("it starts");
+        for member in [&alice, &bob] {
+            member.timeout(TIMEOUT, member.wait_for(|all| all.len() == 2)).await.expect("they meet");
+        }
+        alice.tell(Dest::named("bob"), &WORK, &()).expect("it is queued");
+        bob.tell(Dest::named("alice"), &WORK, &()).expect("it is queued");
+        [alice, bob]
+    });
+    let turns = || members.iter().map(|member| member.stats().turns).sum::<u64>();
+    let before = turns();
+    drop(runtime);
+    // A turn takes at least 5 ms, so the 4 s of a leave without progress have up to 800.
+    assert!(turns() - before < 300, "{} turns", turns() - before);
+}

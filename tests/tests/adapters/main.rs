@@ -9,6 +9,8 @@
 mod adapter;
 #[path = "../../support/adapters.rs"]
 mod adapters;
+#[cfg(unix)]
+mod bindings;
 mod conformance;
 mod ipv6;
 mod log;
@@ -28,10 +30,14 @@ mod toys;
 mod world;
 
 fn main() {
+    #[cfg(unix)]
+    if bindings::run_if_child() {
+        return;
+    }
     log::record();
     let mut trials = conformance::trials();
     trials.extend(server::trials());
     #[cfg(unix)]
-    trials.extend(messages::trials().into_iter().chain(toys::trials()));
+    trials.extend(messages::trials().into_iter().chain(toys::trials()).chain(bindings::trials()));
     tests::run(trials).exit();
 }

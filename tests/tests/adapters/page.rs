@@ -57,7 +57,7 @@ pub(crate) fn table(trials: &[Trial]) -> String {
     table
 }
 
-fn remember<'a>(known: &mut Vec<&'a str>, name: &'a str) {
+pub(crate) fn remember<'a>(known: &mut Vec<&'a str>, name: &'a str) {
     if !known.contains(&name) {
         known.push(name);
     }

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
+use std::time::Duration;
 
 use adapter_std::Member;
 use adapter_std::talk::{
@@ -37,6 +38,9 @@ pub(crate) const BEHAVIOURS: &[(&str, Behaviour)] = list![
     any_other_slow_subscriber_learns_how_many_messages_it_missed,
     members_that_all_start_to_send_to_one_at_once_lose_nothing,
     a_member_that_has_ended_returns_errors_for_all_methods,
+    a_request_is_cancelled_once_its_member_has_ended,
+    a_short_leave_succeeds_if_only_its_confirmation_is_missing,
+    a_request_can_be_answered_after_its_thread_has_dropped_the_last_handle,
 ];
 
 const WORDS: TextTopic = TextTopic::new("test/words");
@@ -335,4 +339,31 @@ fn a_member_that_has_ended_returns_errors_for_all_methods(adapters: Adapters) {
     let [alice, _bob] = adapters.cluster(["alice", "bob"]);
     alice.kill();
     assert_eq!(alice.refuses(&WORDS), [true; 5]);
+}
+
+fn a_request_is_cancelled_once_its_member_has_ended(adapters: Adapters) {
+    let [alice, bob] = adapters.cluster(["alice", "bob"]);
+    let _call = bob.ask_many(Dest::Any, &WORDS, "hello");
+    let incoming = alice.next_request(&WORDS);
+    assert!(!alice.is_cancelled(&incoming.request()));
+    alice.kill();
+    assert!(alice.is_cancelled(&incoming.request()));
+}
+
+fn a_short_leave_succeeds_if_only_its_confirmation_is_missing(adapters: Adapters) {
+    let (seed, member) = adapters.beside_blocking_seed();
+    let ((block, blocked), (release, released)) = (channel::bounded(1), channel::bounded::<()>(1));
+    thread::spawn(move || seed.with(|_, _| (block.send_blocking(()), released.recv_blocking())));
+    with_timeout(blocked.recv()).expect("the seed is busy");
+    assert!(member.leave_within(Duration::from_millis(400)));
+    drop(release);
+}
+
+fn a_request_can_be_answered_after_its_thread_has_dropped_the_last_handle(adapters: Adapters) {
+    let [alice, bob] = adapters.cluster(["alice", "bob"]);
+    let mut call = bob.ask_many(Dest::Any, &WORDS, "hello");
+    let incoming = alice.next_request(&WORDS);
+    drop(alice);
+    incoming.answer(Ok("goodbye".into()));
+    assert!(matches!(call.next(), Some(TypedCallEvent::Answer { .. })));
 }

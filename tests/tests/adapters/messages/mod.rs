@@ -6,6 +6,7 @@ mod talker;
 use libtest_mimic::Trial;
 
 use self::behaviours::BEHAVIOURS;
+pub(crate) use self::talker::eventually;
 use crate::adapters::Adapters;
 use crate::page;
 

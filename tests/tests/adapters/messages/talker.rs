@@ -8,8 +8,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use adapter_std::talk::{
-    CallError, CallErrorKind, CallOptions, Dest, SubscribeOptions, Talk, TalkStats, TellError, Topic,
-    TypedCallEvent, TypedDelivery,
+    CallError, CallErrorKind, CallOptions, Dest, Incoming, Request, SubscribeOptions, Talk, TalkStats,
+    TellError, Topic, TypedCallEvent, TypedDelivery,
 };
 use adapter_std::{Config, Key, MemberId, Name};
 use smol::Timer;
@@ -49,6 +49,15 @@ impl Adapters {
         // Gossip can arrive before the response to the join, and until then a message counts no receivers.
         members.iter().for_each(|member| eventually(|| member.members() == N && !member.is_joining()));
         members
+    }
+
+    /// A seed on `adapter-std`, which a test can block without a shared executor, and a member that has joined it.
+    pub(crate) fn beside_blocking_seed(self) -> (adapter_std::Handle<Talk>, Talker) {
+        let seed = Talker::start(Adapter::Std, "seed", None, false, config(2));
+        let member = Talker::start(self.adapter(0), "member", Some(&seed.local_addr()), false, config(2));
+        eventually(|| member.members() == 2 && !member.is_joining());
+        let Talker::Blocking(seed) = seed else { unreachable!() };
+        (seed, member)
     }
 }
 
@@ -113,6 +122,23 @@ impl Talker {
     /// Ends the member without a leave.
     pub(crate) fn kill(&self) {
         of_each!(self, handle => handle.abort());
+    }
+
+    pub(crate) fn leave_within(&self, time: Duration) -> bool {
+        match self {
+            Self::Blocking(handle) => handle.leave(time),
+            Self::Async(handle) => with_timeout(handle.leave_within(time)),
+        }
+    }
+
+    /// Serves a topic until its first request.
+    pub(crate) fn next_request(&self, topic: &TextTopic) -> Incoming<String, String> {
+        of_each!(self, handle => wait handle.requests(topic, SubscribeOptions::new()).expect("it serves").next())
+            .expect("a request")
+    }
+
+    pub(crate) fn is_cancelled(&self, request: &Request) -> bool {
+        of_each!(self, handle => handle.is_cancelled(request))
     }
 
     /// Whether it refuses to set a register, subscribe, serve, send and broadcast.

@@ -1,0 +1,321 @@
+//! Each way to end a member, under each load.
+//!
+//! | ending | the program |
+//! |---|---|
+//! | `leave` | awaits `leave`, and returns |
+//! | `drop` | drops its last handle, and runs on |
+//! | `main` | returns |
+//! | `cancel` | aborts the task that has the last handle and awaits `leave`, and runs on. On `adapter-std`, a thread with that handle panics |
+//! | `sigterm` | gets that signal, for which it has no handler |
+//! | `panic` | panics in `main` |
+//!
+//! | load | the peer |
+//! |---|---|
+//! | `messages` | gets all that were just published, and sees the leave |
+//! | `late-seed` | gets a message, although it responds to the join only after the ending has begun |
+//! | `handler` | gets the response of a running handler, and sees the leave |
+//! | `stream` | gets an error on the endless response that it reads, and on the one that it writes |
+//! | `lock` | sees the leave, and finds the lock free |
+
+use std::future::pending;
+use std::panic::resume_unwind;
+use std::sync::mpsc;
+use std::thread;
+use std::time::Duration;
+
+use adapter_std::State;
+use adapter_std::talk::{
+    CallErrorKind, Dest, LockConfig, SubscribeOptions, Subscription, TypedCallEvent, TypedDelivery,
+};
+use smol::stream::StreamExt;
+use smol::{Timer, channel};
+
+use super::member::{Binding, Member, PAUSE, Text, on};
+use super::process::{Cell, MEMBER, PEER, Peer, Process, config, patiently, start_peer};
+use super::{Expected, Group};
+use crate::messages::eventually;
+use crate::timeout::TIMEOUT;
+
+pub(super) const GROUP: Group = Group {
+    name: "ending",
+    subjects: &["leave", "drop", "main", "cancel", "sigterm", "panic"],
+    cases: &["messages", "late-seed", "handler", "stream", "lock"],
+    expected,
+    program: |cell| Box::pin(program(cell)),
+    observe,
+};
+
+static NEWS: Text = Text::new("news");
+static WORK: Text = Text::new("work");
+static PEER_ROWS: Text = Text::new("rows");
+
+const MESSAGES: usize = 20;
+/// Twice the time for which the members of a shared runtime wait for a response.
+const SEED_DELAY: Duration = Duration::from_millis(600);
+const HANDLER_TIME: Duration = Duration::from_millis(250);
+const LOCK: &str = "leader";
+
+fn expected(Cell { subject: ending, case: load, binding, .. }: Cell) -> Expected {
+    Expected::Limit(match (ending, binding, load) {
+        ("leave" | "drop" | "cancel", ..) | (.., "stream") => return Expected::Passes,
+        ("sigterm" | "panic", ..) | (_, Binding::Smol, _) => {
+            "The process can exit without leaving, as in a crash."
+        }
+        (_, Binding::Std, "lock") => "A handle or lease in another thread prevents the leave.",
+        (_, Binding::TokioMultiThread | Binding::TokioCurrentThread, "handler") => {
+            "Running requests fail with `Lost`."
+        }
+        (.., "lock") => "A task's lock stays taken until its lease expires.",
+        _ => return Expected::Passes,
+    })
+}
+
+/// A voter grants nothing for one lease after its start, so it is short.
+fn lock_config() -> LockConfig {
+    LockConfig::new([PEER]).lease(Duration::from_secs(2))
+}
+
+async fn program(Cell { subject: ending, case: load, binding, .. }: Cell) {
+    tracing_subscriber::fmt().init();
+    // Only an endless handler is cut off, however busy the machine is.
+    let leave_time = if load == "stream" { HANDLER_TIME } else { TIMEOUT };
+    let (member, _) = Member::start(binding, config(), leave_time);
+    let held = match load {
+        "messages" => publish(&member).await,
+        "late-seed" => {
+            on!(&member, handle => handle.tell(Dest::All, &NEWS, &String::new())).expect("it waits");
+            Box::new(())
+        }
+        "handler" => start_handler(&member).await,
+        "stream" => open_streams(&member).await,
+        _ => hold_lock(&member, !matches!(ending, "drop" | "cancel")).await,
+    };
+    println!("ending");
+    match ending {
+        // `adapter-std` would wait for the endless handler until its timeout.
+        "leave" if load == "stream" && binding == Binding::Std => {
+            let Member::Blocking(handle) = &member else { unreachable!() };
+            handle.leave(4 * HANDLER_TIME);
+        }
+        "leave" => assert!(member.leave().await || load == "stream"),
+        "main" => {}
+        // Unlike `panic!`, this prints nothing.
+        "panic" => resume_unwind(Box::new(())),
+        "drop" => {
+            drop((held, member));
+            pending::<()>().await;
+        }
+        "cancel" => {
+            cancel(held, member).await;
+            pending::<()>().await;
+        }
+        _ => pending().await,
+    }
+}
+
+/// Values that the program drops just before its handle.
+type Held = Box<dyn Send>;
+
+async fn cancel(held: Held, member: Member) {
+    let Member::Async(handle) = member else {
+        thread::spawn(move || {
+            let _owned = (held, member);
+            resume_unwind(Box::new(()));
+        });
+        return;
+    };
+    let (begin, begun) = channel::bounded(1);
+    let task = handle.clone().spawn(async move {
+        let _held = held;
+        begin.try_send(()).expect("the program waits");
+        handle.leave().await
+    });
+    begun.recv().await.expect("the task runs");
+    task.abort();
+}
+
+async fn publish(member: &Member) -> Held {
+    member.join().await;
+    for _ in 0..MESSAGES {
+        assert_eq!(on!(member, handle => await handle.publish(&NEWS, &"x".repeat(100_000))), Ok(1));
+    }
+    Box::new(())
+}
+
+async fn start_handler(member: &Member) -> Held {
+    let (start, started) = channel::unbounded();
+    member.serve("serve", &WORK, move |_| {
+        start.try_send(()).expect("the program waits");
+        async {
+            Timer::after(HANDLER_TIME).await;
+            Ok("done".into())
+        }
+    });
+    started.recv().await.expect("a request");
+    Box::new(())
+}
+
+async fn open_streams(member: &Member) -> Held {
+    let (start, started) = channel::unbounded();
+    match member {
+        Member::Blocking(handle) => {
+            let serving = handle.serve_many(&WORK, 1, move |_, mut sender| {
+                loop {
+                    sender.send(&String::new())?;
+                    let _has_ended = start.try_send(());
+                    thread::park_timeout(PAUSE);
+                }
+            });
+            serving.expect("it serves");
+        }
+        Member::Async(handle) => {
+            let serving = handle.serve_many(&WORK, 1, move |_, mut sender| {
+                let start = start.clone();
+                async move {
+                    loop {
+                        sender.send(&String::new()).await?;
+                        let _has_ended = start.try_send(());
+                        Timer::after(PAUSE).await;
+                    }
+                }
+            });
+            drop(serving.expect("it serves"));
+        }
+    }
+    member.join().await;
+    let mut rows = member.ask_many(&PEER_ROWS);
+    assert!(matches!(rows.next().await, Some(TypedCallEvent::Answer { .. })));
+    started.recv().await.expect("a request");
+    Box::new(rows)
+}
+
+/// With `in_task`, a task keeps the lease until it is lost, as in the guide to leader election.
+async fn hold_lock(member: &Member, in_task: bool) -> Held {
+    match member {
+        Member::Blocking(handle) => {
+            let lease = handle.locks(lock_config()).and_then(|locks| locks.lock(LOCK)).expect("it is free");
+            if !in_task {
+                return Box::new(lease);
+            }
+            thread::spawn(move || lease.lost());
+        }
+        Member::Async(handle) => {
+            let lease = handle.locks(lock_config()).expect("it opens").lock(LOCK).await.expect("it is free");
+            if !in_task {
+                return Box::new(lease);
+            }
+            handle.spawn(async move { lease.lost().await });
+        }
+    }
+    Box::new(())
+}
+
+fn observe(cell: Cell, is_promised: bool) {
+    let peer = start_peer();
+    let mut news = peer.subscribe(&[&NEWS], SubscribeOptions::new()).expect("an inbox");
+    match cell.case {
+        "messages" => {
+            let _process = end(cell, &peer, |_| {});
+            if is_promised {
+                expect_messages(&mut news, MESSAGES);
+                expect_leave(&peer);
+            }
+        }
+        "late-seed" => {
+            let ((block, blocked), (release, released)) = (mpsc::channel(), mpsc::channel());
+            let seed = peer.clone();
+            thread::spawn(move || {
+                seed.with(|_, _| {
+                    block.send(()).expect("the test waits");
+                    if released.recv_timeout(TIMEOUT).is_ok() {
+                        thread::park_timeout(SEED_DELAY);
+                    }
+                });
+            });
+            blocked.recv_timeout(TIMEOUT).expect("the seed is busy");
+            let _process = end(cell, &peer, |process| {
+                // The others do not learn of the panic, or deliver the message.
+                if cell.subject == "panic"
+                    && matches!(cell.binding, Binding::TokioCurrentThread | Binding::Std)
+                {
+                    process.expect("a panic has ended this member before all had arrived");
+                }
+                release.send(()).expect("the seed waits");
+            });
+            if is_promised {
+                expect_messages(&mut news, 1);
+            }
+        }
+        "handler" => {
+            let mut call = peer.ask_many(Dest::Any, &WORK, &String::new(), patiently());
+            let _process = end(cell, &peer, |_| {});
+            match call.next() {
+                Some(TypedCallEvent::Answer { .. }) if is_promised => expect_leave(&peer),
+                Some(TypedCallEvent::Answer { .. }) => {}
+                Some(TypedCallEvent::Fault(_, error))
+                    if !is_promised && error.kind() == CallErrorKind::Lost => {}
+                other => panic!("{other:?}"),
+            }
+        }
+        "stream" => observe_streams(cell, &peer),
+        _ => {
+            let locks = peer.locks(lock_config()).expect("it opens");
+            let _process = end(cell, &peer, |_| {});
+            if is_promised {
+                expect_leave(&peer);
+            }
+            let wait = if is_promised { Duration::ZERO } else { TIMEOUT };
+            drop(locks.lock_within(LOCK, wait).expect("the lock is free"));
+        }
+    }
+    peer.shutdown();
+}
+
+fn observe_streams(cell: Cell, peer: &Peer) {
+    let (fail, failed) = mpsc::channel();
+    let serving = peer.serve_many(&PEER_ROWS, 1, move |_, mut sender| {
+        while sender.send(&String::new()).is_ok() {
+            thread::park_timeout(PAUSE);
+        }
+        fail.send(()).expect("the test waits");
+        Ok(())
+    });
+    serving.expect("it serves");
+    let rows = peer.ask_many(Dest::Any, &WORK, &String::new(), patiently());
+    let _process = end(cell, peer, |_| {});
+    let last = rows.last();
+    assert!(
+        matches!(&last, Some(TypedCallEvent::Fault(_, it)) if it.kind() == CallErrorKind::Lost),
+        "{last:?}"
+    );
+    failed.recv_timeout(TIMEOUT).expect("the handler gets an error");
+}
+
+/// Runs the program until its ending, and waits for its exit unless it runs on.
+fn end(cell: Cell, peer: &Peer, on_ending: impl FnOnce(&Process)) -> Process {
+    let mut process = Process::start(cell, peer);
+    process.expect("ending");
+    on_ending(&process);
+    let code = match cell.subject {
+        "drop" | "cancel" => return process,
+        "sigterm" => {
+            process.terminate();
+            None
+        }
+        "panic" => Some(101),
+        _ => Some(0),
+    };
+    assert_eq!(process.wait().code(), code);
+    process
+}
+
+fn expect_messages(news: &mut Subscription<String>, count: usize) {
+    for number in 0..count {
+        let is_message = matches!(news.next_timeout(TIMEOUT), Some(TypedDelivery::Message { .. }));
+        assert!(is_message, "{number} of {count} messages have arrived");
+    }
+}
+
+fn expect_leave(peer: &Peer) {
+    eventually(|| peer.with_node(|node| node.member(MEMBER).is_some_and(|it| it.state() == State::Left)));
+}
