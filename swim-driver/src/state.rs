@@ -78,7 +78,7 @@ pub(crate) struct State<M: Machine> {
     pub(crate) is_saving: bool,
     pub(crate) batching: Batching,
     #[cfg(feature = "talk")]
-    pub(crate) handlers: Vec<crate::talk::Handler>,
+    pub(crate) handlers: Vec<Handler>,
     /// Set if the last handle was dropped while a simulator had the machine.
     pub(crate) farewell: Option<fn(&mut M, Instant)>,
     /// Name of the member, for its warnings.
@@ -145,6 +145,17 @@ pub(crate) enum EventSlot<E> {
     Idle,
     Awaited(Waker),
     Ready(E),
+}
+
+/// The open service of a handler, which a later service of its topic replaces.
+#[cfg(feature = "talk")]
+pub(crate) struct Handler {
+    pub(crate) topic: swim_talk::TopicId,
+    pub(crate) inbox: swim_talk::InboxId,
+    /// The service that gets the new requests on the topic.
+    pub(crate) successor: Option<swim_talk::InboxId>,
+    /// Set with it, for the task that reads the inbox.
+    pub(crate) is_replaced: Arc<std::sync::atomic::AtomicBool>,
 }
 
 /// A number that changes, and its last known value.

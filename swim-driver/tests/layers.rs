@@ -12,7 +12,7 @@ const LAYERS: &[&[&str]] = &[
     &["endpoint", "outbox", "streams"],
     &["io"],
     &["state"],
-    &["events"],
+    &["events", "last_drop"],
     &["handle"],
     &["channel", "turn"],
     &["key", "reactor", "routes", "state_file", "tasks", "transport"],

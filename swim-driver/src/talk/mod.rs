@@ -22,7 +22,6 @@ use swim_talk::{
 
 pub use self::call::{Call, Response, Responses, TypedCallEvent};
 pub use self::locks::{Lease, LockConfig, Locks};
-pub(crate) use self::replacement::Handler;
 pub use self::serve::{Incoming, Requests, ResponseSender};
 pub use self::store::{MemberStore, OwnStore, StoreChanges};
 pub use self::subscription::{Loss, Received, Subscription, TypedDelivery};

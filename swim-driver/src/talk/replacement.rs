@@ -8,17 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use swim_talk::{InboxId, Talk, TopicId};
 
-use crate::state::{Shared, State};
-
-/// The open service of a handler.
-pub(crate) struct Handler {
-    topic: TopicId,
-    inbox: InboxId,
-    /// The service that gets the new requests on the topic.
-    successor: Option<InboxId>,
-    /// Set with it, for the task that reads the inbox.
-    is_replaced: Arc<AtomicBool>,
-}
+use crate::state::{Handler, Shared, State};
 
 impl State<Talk> {
     /// Lets a new service replace the handlers of its topics.
