@@ -85,7 +85,7 @@ fn a_call_just_after_the_return_does_not_end_with_the_old_links() {
 }
 
 #[test]
-fn a_response_that_should_run_to_its_end_is_cancelled_when_its_caller_loses_the_other_link() {
+fn a_response_that_should_run_to_its_end_does_not_stall_when_its_caller_loses_the_other_link() {
     let (mut cluster, nodes, _) = cluster(1, 2);
     let [caller, callee] = [nodes[0], nodes[1]];
     // A long call opens the bulk link, and another one will break it.
@@ -104,6 +104,11 @@ fn a_response_that_should_run_to_its_end_is_cancelled_when_its_caller_loses_the_
     pair.cluster.network.repair();
     run(&mut pair.cluster, ms(1_000));
     assert!(matches!(pair.cluster.app(caller).reply(call), Some(CallEvent::Fault(..))));
+    // If the callee has noticed the break before the cancellation, the handler runs until its credit is used up.
+    pair.cluster.with(callee, |app, now| {
+        let part = || RawResponse::Part(long().into());
+        while app.talk.has_room(request) && app.talk.answer(now, request, part()).is_ok() {}
+    });
     assert!(!pair.is_open(request));
 }
 
