@@ -138,7 +138,21 @@ impl<N: Number> Process<N> {
             }
             let _closed = this.handle.timeout(millis(close_ms), read).await;
             let now = this.now();
-            this.history().inboxes[inbox].closed = Some(now);
+            let mut history = this.history();
+            let (earlier, [own, ..]) = history.inboxes.split_at_mut(inbox) else {
+                unreachable!("it was recorded")
+            };
+            own.closed = Some(now);
+            // The handlers that a service has replaced do not return after it.
+            for other in
+                earlier.iter_mut().filter(|other| other.process == own.process && own.service().is_some())
+            {
+                let is_handler =
+                    other.service().is_some_and(|serve| matches!(serve.way, None | Some(plan::Way::Stream)));
+                if is_handler && other.options().topic == own.options().topic {
+                    other.closed.get_or_insert(now);
+                }
+            }
         });
     }
 }
