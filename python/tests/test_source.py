@@ -12,7 +12,7 @@ DOCUMENTED = {
     "_exit",  # os
     "_fields",  # named tuples
     *("__aenter__", "__anext__", "__await__", "__call__", "__doc__", "__init__", "__name__", "__new__", "__next__"),
-    *("__class__", "__float__", "__getattribute__", "__setattr__", "__traceback__"),
+    *("__class__", "__float__", "__getattribute__", "__setattr__", "__traceback__", "__context__"),
     *("__annotations__", "__code__", "__qualname__", "__future__", "__main__", "__members__"),
     *("__orig_bases__", "__parameters__", "__required_keys__", "__supertype__", "__value__"),  # typing
     *("__bases__", "__eq__", "__getstate__", "__post_init__", "__set__"),

@@ -3,17 +3,17 @@
 import asyncio
 import logging
 import os
-import sys
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Generator, Iterable, Iterator, Sequence
 from concurrent.futures import Future
-from contextlib import AbstractAsyncContextManager, nullcontext, suppress
+from contextlib import AbstractAsyncContextManager, suppress
 from typing import Any, Literal, TypeVar, overload
 from weakref import WeakKeyDictionary, ref
 
 from swim import _swim, signals, streams, unwinding
 from swim.earlier import Earlier, as_request, is_reference, reference_in
 from swim.faults import CallError, Expired, Refused, Unanswered
+from swim.leaving import Leave, finish
 from swim.locks import Lease, LockInfo, acquire, hold, list_locks
 from swim.running import Key, Names, Running, as_list, check_timeout, key_of, keys_of, names_of, some_of
 from swim.serving import Handler, Request, methods_of, serve, spread
@@ -222,7 +222,7 @@ class Start:
         """Leave."""
         if self._running is not None and self._running._process == os.getpid():  # a forked process has no member
             try:
-                await _finish(self._running._leave_block())
+                await self._running._leave_block()
             finally:
                 if self._running._is_terminated:
                     raise self._running._ending().end_block()
@@ -255,7 +255,7 @@ class Cluster(Running):
         self._block: asyncio.Task[Any] | None = None
         self._has_left = False
         self._is_terminated = False
-        self._leaving: asyncio.Task[bool] | None = None
+        self._leaving: Leave | None = None
         self._is_ending = False
         """Whether the main thread, which does not run the event loop, is already exiting."""
         self._earlier = Earlier(self)
@@ -410,11 +410,11 @@ class Cluster(Running):
         """
         if self._process != os.getpid():  # a forked process has no member
             return False
-        return await asyncio.shield(self._begin_leave(within))  # it continues if the waiting task is cancelled
+        return await self._begin_leave(within).wait()
 
-    def _begin_leave(self, within: float | None = None) -> asyncio.Task[bool]:
+    def _begin_leave(self, within: float | None = None) -> Leave:
         if self._leaving is None:
-            self._leaving = self._loop.create_task(self._leave(within))
+            self._leaving = Leave(self._leave(within), loop=self._loop)
         return self._leaving
 
     async def _leave(self, within: float | None) -> bool:
@@ -451,10 +451,13 @@ class Cluster(Running):
         self._ending().cancel_blocks(member._block for member in members if member._block is not None)
 
     async def _leave_block(self) -> None:
-        await self.leave()
+        is_cancelled = await finish([self._begin_leave()])
         if self._is_terminated and self._ending().is_last(self._block):
             # The event loop may end with this block. Members of enclosing blocks leave at the end of those.
-            await asyncio.gather(*(other.leave() for other in self._siblings() if other._block is not self._block))
+            others = [other._begin_leave() for other in self._siblings() if other._block is not self._block]
+            is_cancelled |= await finish(others)
+        if is_cancelled:
+            raise asyncio.CancelledError
 
     def _ending(self) -> unwinding.Ending:
         within = max(member._cleanup_within for member in (self, *self._siblings()))
@@ -844,21 +847,6 @@ def _inherit(within: Request | None, timeout: float, trace: str | None) -> tuple
     if (time_left := within.time_left()) == 0:
         raise Expired.received("the deadline of the request in `within` has passed", False, ())
     return min(timeout, time_left), within.trace if trace is None else trace
-
-
-async def _finish(work: Coroutine[Any, Any, None]) -> None:
-    """Run a coroutine to its end, even if the task or its scope is cancelled."""
-    anyio = sys.modules.get("anyio")  # its scopes cancel repeatedly
-    with nullcontext() if anyio is None else anyio.CancelScope(shield=True):
-        task, is_cancelled = asyncio.get_running_loop().create_task(work), False
-        while not task.done():
-            try:
-                await asyncio.shield(task)
-            except asyncio.CancelledError:
-                is_cancelled = True
-        task.result()
-    if is_cancelled:
-        raise asyncio.CancelledError
 
 
 # Weak references: the event loop owns its notifier, and both can be collected.
