@@ -10,7 +10,7 @@ use std::mem;
 use std::os::fd::{AsRawFd as _, RawFd};
 use std::os::unix::net::UnixStream;
 use std::pin::{Pin, pin};
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::task::{Context, Poll, Wake, Waker};
 use std::time::{Duration, Instant};
@@ -171,6 +171,8 @@ impl Wake for WaiterHandle {
 pub(crate) struct EventLoop {
     inner: Py<PyWeakrefReference>,
     waiters: Weak<Waiters>,
+    /// Set once a blocked thread may wait for the member without this loop.
+    is_detached: AtomicBool,
 }
 
 type Future = Pin<Box<dyn std::future::Future<Output = PyResult<Py<PyAny>>> + Send>>;
@@ -179,7 +181,11 @@ impl EventLoop {
     /// Returns the running event loop, which watches this notifier.
     pub(crate) fn running(py: Python<'_>, notifier: &Notifier) -> PyResult<Self> {
         let inner = PyWeakrefReference::new(&running_loop(py)?)?.unbind();
-        Ok(Self { inner, waiters: Arc::downgrade(&notifier.0) })
+        Ok(Self { inner, waiters: Arc::downgrade(&notifier.0), is_detached: AtomicBool::new(false) })
+    }
+
+    pub(crate) fn detach(&self) {
+        self.is_detached.store(true, Ordering::Relaxed);
     }
 
     /// Returns an object that a task of this event loop can await.
@@ -229,6 +235,10 @@ impl EventLoop {
     }
 
     fn handle(&self) -> PyResult<Arc<WaiterHandle>> {
+        if blocking::is_running() && self.is_detached.load(Ordering::Relaxed) {
+            // The thread has its own waker.
+            return Ok(Arc::new(WaiterHandle { waiters: Weak::new(), id: 0 }));
+        }
         let next_id = &self.waiters.upgrade().ok_or_else(closed)?.next_id;
         let id = next_id.fetch_add(1, Ordering::Relaxed);
         Ok(Arc::new(WaiterHandle { waiters: Weak::clone(&self.waiters), id }))

@@ -310,6 +310,11 @@ impl Member {
     fn leave_warning(&self) -> PyResult<Option<String>> {
         Ok(self.handle.get()?.with(|member, _| member.leave_warning()))
     }
+
+    /// Lets `run` await this member even if its event loop is closed. For the exit of the program.
+    fn detach_from_loop(&self) {
+        self.event_loop.detach();
+    }
 }
 
 /// The error has the reason why a ban is not accepted, and a remedy.

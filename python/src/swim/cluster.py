@@ -1,6 +1,7 @@
 """Starts members, and sends messages, calls and requests through them."""
 
 import asyncio
+import atexit
 import logging
 import os
 import time
@@ -36,6 +37,9 @@ SENDING_MAX = 8
 
 LEAVING_MAX = SENDING_MAX + 4
 """Seconds that a member may take to leave when the program exits. It also has to notify the other members."""
+
+NOTICE_MAX = 0.2
+"""Seconds for which an exiting program waits until the leave of a member without an event loop is acknowledged."""
 
 _log = logging.getLogger("swim")
 
@@ -254,6 +258,8 @@ class Cluster(Running):
         self._loop = asyncio.get_running_loop()
         self._block: asyncio.Task[Any] | None = None
         self._has_left = False
+        self._undelivered: str | None = None
+        """Error of the flush at the end of the event loop. The exit does not wait or warn a second time."""
         self._is_terminated = False
         self._leaving: Leave | None = None
         self._is_ending = False
@@ -270,11 +276,15 @@ class Cluster(Running):
         except asyncio.CancelledError:
             # `asyncio.run` ends, and probably the process. No block makes this member leave first.
             if self._block is None and self._leaving is None and self._process == os.getpid():
-                try:
-                    await self.flush(timeout=SENDING_MAX if self._leave_within is None else self._leave_within)
-                except Unanswered as error:
-                    _log.warning("The event loop has ended before all had arrived: %s", error)
+                await self._flush_after_loop()
             raise
+
+    async def _flush_after_loop(self) -> None:
+        try:
+            await self.flush(timeout=SENDING_MAX if self._leave_within is None else self._leave_within)
+        except Unanswered as error:
+            self._undelivered = str(error)
+            _log.warning("The event loop has ended before all had arrived: %s", error)
 
     def watch(self) -> Stream[list[Member]]:
         """Return a stream of the members: first the current ones, then again after each change."""
@@ -365,7 +375,7 @@ class Cluster(Running):
         return await self._until(lambda: self._messages.serving(name), count, timeout, served, self._topic_advice())
 
     async def reading(self, topic: str | Topic[Any, Any], count: int = 1, *, timeout: float | None = None) -> list[str]:
-        """Wait until `count` members subscribe to a topic. Returns their names."""
+        """Wait until `count` members subscribe to a topic or serve it. Returns their names."""
         name = topic_of(topic).name
         read = f"members subscribe to {name!r}"
         return await self._until(lambda: self._messages.reading(name), count, timeout, read, self._topic_advice())
@@ -418,16 +428,31 @@ class Cluster(Running):
         return self._leaving
 
     async def _leave(self, within: float | None) -> bool:
-        try:
-            has_arrived = await self._member.leave(self._leave_within if within is None else within)
-        finally:
-            if warning := self._member.leave_warning():
-                _log.warning("%s", warning)
+        has_arrived = await self._leave_cluster(self._leave_within if within is None else within)
         self._has_left = True
         _notifier().dispatch()  # logs other warnings, before the event loop may end
         await asyncio.gather(*self._tasks, return_exceptions=True)
         signals.forget(self)
         return has_arrived
+
+    async def _leave_cluster(self, within: float | None) -> bool:
+        """Leave, and log what has not arrived. It needs no event loop."""
+        try:
+            return await self._member.leave(within)
+        finally:
+            warning = self._member.leave_warning()
+            if warning and (self._undelivered is None or self._undelivered not in warning):
+                _log.warning("%s", warning)
+
+    def _at_exit(self) -> None:
+        """Deliver the messages of a member that the program has not ended, and leave."""
+        self._member.detach_from_loop()
+        if self._undelivered is None:
+            _swim.run(self._flush_after_loop())
+        # The tasks of a daemon thread may still use the member.
+        if not self._loop.is_running():
+            with suppress(TimeoutError):
+                _swim.run(self._leave_cluster(0), NOTICE_MAX)
 
     def _gone(self) -> Unanswered:
         return Unanswered.received("this member has left the cluster", False, ())
@@ -658,7 +683,10 @@ class Cluster(Running):
             return name, None, lost
 
     async def publish(self, topic: str | Topic[Q, Any], value: Q | None = None) -> int:
-        """Send a message to all subscribers, and return their number. Waits for the join, and for those with `wait`."""
+        """Send a message to all subscribers. Waits for the join, and for those with `wait`.
+
+        Returns their number, which includes members that only serve the topic.
+        """
         topic = topic_of(topic)
         self._earlier.remember(topic.name)
         return await self._messages.publish(topic.name, *self._encode(topic, value, None))
@@ -847,6 +875,13 @@ def _inherit(within: Request | None, timeout: float, trace: str | None) -> tuple
     if (time_left := within.time_left()) == 0:
         raise Expired.received("the deadline of the request in `within` has passed", False, ())
     return min(timeout, time_left), within.trace if trace is None else trace
+
+
+@atexit.register
+def _end_members() -> None:
+    for running in signals.running():
+        if isinstance(running, Cluster) and running._leaving is None:
+            running._at_exit()
 
 
 # Weak references: the event loop owns its notifier, and both can be collected.
