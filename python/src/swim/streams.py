@@ -4,6 +4,8 @@ import asyncio
 import logging
 from collections import deque
 from collections.abc import Awaitable, Callable, Iterable
+from contextlib import suppress
+from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Generic, NamedTuple, Protocol, Self
 
 from swim import _swim
@@ -121,6 +123,13 @@ class Unfit:
         return True
 
 
+@dataclass
+class _Gap:
+    """Stands in the queue of events for those that had no room."""
+
+    count: int = 0
+
+
 class Events:
     """The events of a member, for one reader. Those that an operator should check are also logged."""
 
@@ -132,22 +141,27 @@ class Events:
         self._events = events
         self._kept: asyncio.Queue[Any] = asyncio.Queue()
         self._is_awaited = False
+        self._is_closed = False
+        self._loop = asyncio.get_running_loop()
 
     async def follow(self) -> None:
         """Queue the events until the last one."""
-        missed = 0
+        gap = None  # set while it is the last item of the queue
         while (record := await self._events.next()) is not None:
             needs_operator, *event = record
             if needs_operator:
                 _log.warning("%s", event[1])
-            if self._kept.qsize() >= self.MAX:
-                missed += 1
+            if self._is_closed:
                 continue
-            if missed:
-                text = f"{missed} events were lost because the application did not read them in time"
-                self._kept.put_nowait(("lagged", text, None, None, None))
-                missed = 0
-            self._kept.put_nowait(event)
+            if self._kept.qsize() < self.MAX:
+                gap = None
+                self._kept.put_nowait(event)
+                continue
+            # Queued with the first loss, because no further event may follow.
+            if gap is None:
+                gap = _Gap()
+                self._kept.put_nowait(gap)
+            gap.count += 1
         self._kept.put_nowait(None)
 
     async def next(self) -> Any:
@@ -161,6 +175,9 @@ class Events:
             self._is_awaited = False
         if event is None:
             self._kept.put_nowait(None)  # for the next call
+        if isinstance(event, _Gap):
+            text = f"{event.count} events were lost because the application did not read them in time"
+            return "lagged", text, None, None, None
         return event
 
     async def within(self, stream: Stream[T], timeout: float | None) -> T:
@@ -170,8 +187,10 @@ class Events:
         return await anext(stream)
 
     def close(self) -> None:
-        """End it."""
-        self._events.close()
+        """End the stream after the queued events, from any thread. `follow` continues until the member ends."""
+        self._is_closed = True
+        with suppress(RuntimeError):  # the event loop was closed
+            self._loop.call_soon_threadsafe(self._kept.put_nowait, None)
 
 
 class Member(NamedTuple):
