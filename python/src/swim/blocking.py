@@ -28,8 +28,9 @@ import swim
 from swim import _swim, signals, streams
 from swim.cluster import Start
 from swim.locks import Lease, acquire
-from swim.running import Names, Running
+from swim.running import Names, Running, as_list
 from swim.serving import Handler
+from swim.topics import Encoded, topic_of
 from swim.unwinding import running_loop
 
 P = ParamSpec("P")
@@ -63,14 +64,18 @@ def _calls(
 def _starts(
     method: Callable[Concatenate[swim.Cluster, P], Coroutine[Any, Any, T]],
 ) -> Callable[Concatenate["Cluster", P], Future[T]]:
-    """Call a method in the event loop, and return a future immediately."""
+    """Start a call in the event loop, and return a future immediately."""
+    ask: Callable[..., Coroutine[Any, Any, T]] = method
 
-    def call(self: "Cluster", /, *args: P.args, **options: P.kwargs) -> Future[T]:
+    def call(self: "Cluster", /, topic: Any, value: Any = None, *, to: Any = None, **options: Any) -> Future[T]:
         self._check_process()
-        return asyncio.run_coroutine_threadsafe(method(self._cluster, *args, **options), self._cluster._loop)
+        # The program may change its objects before the event loop runs the call.
+        encoded = Encoded(topic_of(topic), value)
+        names = None if to is None else as_list(to)
+        return asyncio.run_coroutine_threadsafe(ask(self._cluster, encoded, to=names, **options), self._cluster._loop)
 
     update_wrapper(call, method)
-    return call
+    return cast(Callable[Concatenate["Cluster", P], Future[T]], call)
 
 
 def _reads(
@@ -104,7 +109,7 @@ class Cluster(Running):
     submit = _starts(swim.Cluster.ask)
     submit.__doc__ = """Like `ask`, but returns a `concurrent.futures.Future` immediately.
 
-        Its `cancel()` cancels the call.
+        It encodes the value before it returns. The future has all errors, and its `cancel()` cancels the call.
         """
     joined = _waits(swim.Cluster.joined)
     serving = _waits(swim.Cluster.serving)

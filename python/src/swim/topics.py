@@ -8,7 +8,7 @@ from swim.hints import name_of
 from swim.typed import Read, Write, read, write
 from swim.values import decode, encode
 
-__all__ = ["Topic", "read", "topic_of", "write"]
+__all__ = ["Encoded", "Topic", "read", "topic_of", "write"]
 
 Question = TypeVar("Question")
 Answer = TypeVar("Answer")
@@ -155,6 +155,34 @@ class _Untyped(Topic[Any, Any]):
     encode_answer = staticmethod(encode)
     decode_question = staticmethod(decode)
     decode_answer = staticmethod(decode)
+
+
+class Encoded(Topic[Any, Any]):
+    """A topic with a request that is encoded now, and sent later. An error is raised only then."""
+
+    def __init__(self, topic: Topic[Any, Any], value: Any) -> None:
+        """Encode the request."""
+        self.name = topic.name
+        self._topic = topic
+        self._request: tuple[bool, bytes] | Exception
+        try:
+            self._request = topic.encode(value)
+        except Exception as error:  # of any kind, because programs can have their own `write`
+            self._request = error
+
+    def __repr__(self) -> str:
+        """Describe the topic."""
+        return repr(self._topic)
+
+    def encode(self, value: Any) -> tuple[bool, bytes]:
+        """Return the stored request, whatever `value` is."""
+        if isinstance(self._request, Exception):
+            raise self._request
+        return self._request
+
+    def decode_answer(self, is_json: bool, body: bytes) -> Any:
+        """Decode a response."""
+        return self._topic.decode_answer(is_json, body)
 
 
 def topic_of(topic: str | Topic[Question, Answer]) -> Topic[Any, Any]:
