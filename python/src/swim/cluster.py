@@ -801,7 +801,8 @@ class Cluster(Running):
 
         An `async` function runs in the event loop, and is cancelled when its caller no longer waits. Any other function
         runs in a thread, so it may block. `swim.caller()` returns the caller. An exception is raised there as
-        `swim.Refused`. Cancelling the returned task ends the service.
+        `swim.Refused`. Cancelling the returned task ends the service. In another thread, this method waits until the
+        event loop has created that task.
 
         A message from `tell` runs the handler, too, unless this member subscribes to its topic. With `published`, so
         does one from `publish`.
@@ -822,13 +823,23 @@ class Cluster(Running):
             raise TypeError(f"{handler!r} is not a function")
         if at_once < 1:
             raise ValueError(f"at_once is {at_once}: use at least 1, or no request would be served")
-        topic = topic_of(topic)
-        service = serve(topic, self._messages.requests(topic.name, at_once, published), handler, at_once, self)
-        if running_loop() is self._loop:
-            return self._begin(service)
+        return self._start_service(topic_of(topic), handler, at_once=at_once, published=published).result()
+
+    def _start_service(
+        self, topic: Topic[Any, Any], handler: Handler, *, at_once: int, published: bool
+    ) -> Future[asyncio.Task[None]]:
+        """Accept requests from now on. Their task exists at once only in the thread of the event loop."""
+        requests = self._messages.requests(topic.name, at_once, published)
         begun = Future[asyncio.Task[None]]()
-        self._loop.call_soon_threadsafe(lambda: begun.set_result(self._begin(service)))
-        return begun.result()
+
+        def begin() -> None:
+            begun.set_result(self._begin(serve(topic, requests, handler, at_once, self)))
+
+        if running_loop() is self._loop:
+            begin()
+        else:
+            self._loop.call_soon_threadsafe(begin)
+        return begun
 
     def serve_methods(
         self, prefix: str, handlers: object, *, at_once: int = 16, names: Names | None = None, published: bool = False

@@ -20,6 +20,7 @@ from typing import TYPE_CHECKING, Any
 
 from swim import _swim
 from swim.faults import CallError, Refused, Unanswered
+from swim.topics import topic_of
 from swim.values import pack_bytes
 
 if TYPE_CHECKING:
@@ -177,7 +178,8 @@ class Earlier:
 
     def _serve(self) -> None:
         if not self._is_served:
-            self._cluster.serve(TOPIC, self._answer, at_once=256)
+            # Without waiting for the event loop, which may be waiting for this thread.
+            self._cluster._start_service(topic_of(TOPIC), self._answer, at_once=256, published=False)
             self._is_served = True
 
 
