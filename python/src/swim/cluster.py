@@ -833,7 +833,10 @@ class Cluster(Running):
         begun = Future[asyncio.Task[None]]()
 
         def begin() -> None:
-            begun.set_result(self._begin(serve(topic, requests, handler, at_once, self)))
+            task = self._begin(serve(topic, requests, handler, at_once, self))
+            # A task that is cancelled before its first step runs no `finally`, and its exception keeps the requests.
+            task.add_done_callback(lambda _: requests.close())
+            begun.set_result(task)
 
         if running_loop() is self._loop:
             begin()
