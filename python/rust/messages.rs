@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 use std::pin::{Pin, pin};
+use std::slice;
 use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, Waker};
 use std::thread;
@@ -208,7 +209,8 @@ impl Messages {
             Some(names) => handle.ask_many(OwnedDest::Where(among(names)).dest(), &topic, &body, ask),
         };
         let (handle, info) = (handle.clone(), CallInfo { topic: name.into(), is_json, to, timeout });
-        Ok(Source::new(&self.event_loop, replies, move |reply| reply_of(&handle, &info, reply)))
+        let mut converter = Replies { handle, info, called: BTreeSet::new(), has_failed: false };
+        Ok(Source::new(&self.event_loop, replies, move |event| converter.convert(event)))
     }
 
     /// Sends a message to members by name. Returns how many of them are known to subscribe to its topic.
@@ -394,14 +396,16 @@ impl CallInfo {
     fn fault(&self, handle: &Handle<Talk>, why: &CallError) -> PyErr {
         let member = why.member().and_then(|member| name_of(handle, member));
         let error = match why.kind() {
-            CallErrorKind::NoHandler | CallErrorKind::Unreachable => match self.unanswered(handle) {
-                // Until the join, no other member is known. The message of the error then has the cause.
-                Some(text) if !has_joined(handle) && !why.message().is_empty() => {
-                    unanswered(&format!("{text}: {}", why.message()))
+            CallErrorKind::NoHandler | CallErrorKind::Unreachable => {
+                match self.unanswered(handle, self.to.as_deref()) {
+                    // Until the join, no other member is known. The message of the error then has the cause.
+                    Some(text) if !has_joined(handle) && !why.message().is_empty() => {
+                        unanswered(&format!("{text}: {}", why.message()))
+                    }
+                    Some(text) => unanswered(&text),
+                    None => fault(why),
                 }
-                Some(text) => unanswered(&text),
-                None => fault(why),
-            },
+            }
             CallErrorKind::TimedOut => {
                 let member = member.as_ref().map(|member| format!(" of {member:?}")).unwrap_or_default();
                 let text = format!("no response{member} on {:?} within {} s", self.topic, self.timeout);
@@ -412,10 +416,10 @@ impl CallInfo {
         with_member(error, member)
     }
 
-    /// Returns why no member accepts the request, if that is known.
-    fn unanswered(&self, handle: &Handle<Talk>) -> Option<String> {
-        let Self { topic: name, is_json, to, .. } = self;
-        if let Some([one]) = to.as_deref()
+    /// Returns why no member accepts the request, or none of those in `to`, if that is known.
+    fn unanswered(&self, handle: &Handle<Talk>, to: Option<&[String]>) -> Option<String> {
+        let Self { topic: name, is_json, .. } = self;
+        if let Some([one]) = to
             && !handle.members().iter().any(|member| member.name.as_str() == one)
         {
             return Some(format!("no live member {one:?}"));
@@ -423,7 +427,7 @@ impl CallInfo {
         let serving = |format| names_of(handle, handle.serving(&Body::from_id(TopicId::new(name, format))));
         let (incoming, other) = if *is_json { (Json::NAME, Raw::NAME) } else { (Raw::NAME, Json::NAME) };
         let could = serving(incoming);
-        let is_meant = |member: &String| to.as_ref().is_none_or(|to| to.contains(member));
+        let is_meant = |member: &String| to.is_none_or(|to| to.contains(member));
         if could.iter().any(is_meant) {
             return None;
         }
@@ -436,7 +440,7 @@ impl CallInfo {
             let advice = if *is_json { "bytes: send bytes" } else { "JSON: send another type than bytes" };
             format!("{member:?} serves {name:?} with {advice}")
         } else {
-            match to.as_deref() {
+            match to {
                 Some([one]) => format!("{one:?} does not serve {name:?}"),
                 Some(many) => format!("none of {many:?} serves {name:?}"),
                 None => format!("no member serves this topic, {name:?}"),
@@ -492,22 +496,74 @@ fn names_of(handle: &Handle<Talk>, members: Vec<MemberId>) -> Vec<String> {
     names.into_iter().collect()
 }
 
-fn reply_of(handle: &Handle<Talk>, info: &CallInfo, reply: TypedCallEvent<Bytes>) -> Option<Vec<Reply>> {
-    let of = |member, body, why| (name_of(handle, member), body, why);
-    match reply {
-        TypedCallEvent::Answer { from, value } => {
-            Some(vec![of(from, Some(response(info.is_json, value)), None)])
+/// Converts the events of a call of many members.
+struct Replies {
+    handle: Handle<Talk>,
+    info: CallInfo,
+    /// Members that have responded, failed or timed out.
+    called: BTreeSet<MemberId>,
+    /// Set after an error of the whole call, which stands for all names.
+    has_failed: bool,
+}
+
+impl Replies {
+    fn convert(&mut self, event: TypedCallEvent<Bytes>) -> Option<Vec<Reply>> {
+        let Self { handle, info, .. } = &*self;
+        let of = |member, body, why| (name_of(handle, member), body, why);
+        match event {
+            TypedCallEvent::Answer { from, value } => {
+                let reply = of(from, Some(response(info.is_json, value)), None);
+                self.called.insert(from);
+                Some(vec![reply])
+            }
+            TypedCallEvent::End(from) => {
+                self.called.insert(from);
+                None
+            }
+            TypedCallEvent::Fault(Some(from), why) => {
+                let reply = of(from, None, Some(with_member(fault(&why), name_of(handle, from))));
+                self.called.insert(from);
+                Some(vec![reply])
+            }
+            TypedCallEvent::Fault(None, why) => {
+                let reply = (None, None, Some(info.fault(handle, &why)));
+                self.has_failed = true;
+                Some(vec![reply])
+            }
+            TypedCallEvent::Done { unanswered } => {
+                let late =
+                    |member| Some(info.fault(handle, &CallError::from(CallErrorKind::TimedOut).of(member)));
+                let mut replies: Vec<_> =
+                    unanswered.iter().map(|&member| of(member, None, late(member))).collect();
+                self.called.extend(unanswered);
+                if !self.has_failed {
+                    replies.extend(self.not_called());
+                }
+                Some(replies)
+            }
+            _ => None,
         }
-        TypedCallEvent::Fault(Some(from), why) => {
-            Some(vec![of(from, None, Some(with_member(fault(&why), name_of(handle, from))))])
+    }
+
+    /// Returns an error for each name that the condition of the call has not selected.
+    fn not_called(&self) -> Vec<Reply> {
+        let Self { handle, info, called, .. } = self;
+        let names: BTreeSet<&String> = info.to.iter().flatten().collect();
+        let mut replies = Vec::new();
+        for name in names {
+            if id(name).is_ok_and(|member| called.contains(&member)) {
+                continue;
+            }
+            let text = info
+                .unanswered(handle, Some(slice::from_ref(name)))
+                .unwrap_or_else(|| format!("{name:?} did not serve {:?} when the call started", info.topic));
+            replies.push((
+                Some(name.clone()),
+                None,
+                Some(with_member(unanswered(&text), Some(name.clone()))),
+            ));
         }
-        TypedCallEvent::Fault(None, why) => Some(vec![(None, None, Some(info.fault(handle, &why)))]),
-        TypedCallEvent::Done { unanswered } => {
-            let late =
-                |member| Some(info.fault(handle, &CallError::from(CallErrorKind::TimedOut).of(member)));
-            Some(unanswered.into_iter().map(|member| of(member, None, late(member))).collect())
-        }
-        _ => None,
+        replies
     }
 }
 

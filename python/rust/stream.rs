@@ -69,7 +69,7 @@ impl Source {
     pub(crate) fn new<S, T>(
         event_loop: &Arc<EventLoop>,
         stream: S,
-        convert: impl Fn(S::Item) -> Option<T> + Send + Unpin + 'static,
+        convert: impl FnMut(S::Item) -> Option<T> + Send + Unpin + 'static,
     ) -> Self
     where
         S: Stream + Send + Unpin + 'static,
@@ -122,7 +122,7 @@ impl<S, T, C> Stream for Converted<S, C>
 where
     S: Stream + Unpin,
     T: for<'py> IntoPyObject<'py>,
-    C: Fn(S::Item) -> Option<T> + Unpin,
+    C: FnMut(S::Item) -> Option<T> + Unpin,
 {
     type Item = PyResult<Py<PyAny>>;
 

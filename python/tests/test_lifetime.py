@@ -38,7 +38,7 @@ async def test_what_a_member_does_before_its_join_waits_for_it(member):
             )
             assert results == [1, 6, 7, ["alice"], None]
             assert bob.store_of("alice") == {"a": b"1"}
-            assert [answer.value async for answer in answers] == [4]
+            assert [(answer.member, answer.value) async for answer in answers] == [("alice", 4), ("carol", None)]
         assert await bob.leave() is True
         assert alice.store_of("bob") == {"b": b"2"}
         assert {(await anext(inbox)).value for _ in range(4)} == {1, 2, 3, 5}

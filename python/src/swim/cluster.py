@@ -649,6 +649,9 @@ class Cluster(Running):
     ) -> Stream[Answer]:
         """Call all members that serve a topic, or those in `to`. Returns a stream of their responses.
 
+        A member that fails gets an `Answer` with an `error`, and so does each name in `to` that could not be called.
+        The error has no member if none was called, or if this member leaves before the last response.
+
         See `ask` for `within` and `trace`.
         """
         check_timeout(timeout)

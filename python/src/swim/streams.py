@@ -272,7 +272,7 @@ class Answer(NamedTuple, Generic[T]):
     """The response of a member to `ask_many`."""
 
     member: str | None
-    """Name of the member, or `None` if no member was called."""
+    """Name of the member, or `None` if no member was called or the caller has left."""
     value: T
     error: Exception | None
     """Set if there is no value."""
