@@ -419,7 +419,22 @@ impl Handle<Talk> {
         topic: &Topic<Q, A, F>,
         rules: SubscribeOptions,
     ) -> Result<Requests<Q, A, F>, RegisterError> {
-        self.open_service(&[topic], rules, true)
+        self.requests_for_handler_on(&[topic], rules)
+    }
+
+    /// Like [`requests_for_handler`](Self::requests_for_handler), for one topic in several formats. A later service of the
+    /// first one replaces the handler.
+    ///
+    /// # Errors
+    ///
+    /// See [`Talk::open`].
+    #[doc(hidden)]
+    pub fn requests_for_handler_on<Q, A, F: Format<Q> + Format<A>>(
+        &self,
+        topics: &[&Topic<Q, A, F>],
+        rules: SubscribeOptions,
+    ) -> Result<Requests<Q, A, F>, RegisterError> {
+        self.open_service(topics, rules, !topics.is_empty())
     }
 
     fn open_service<Q, A, F: Format<Q> + Format<A>>(
