@@ -291,7 +291,7 @@ impl Messages {
         let rules = SubscribeOptions::new().max_bytes(INBOX_BYTES).max_active(at_once).blocking_handlers();
         let rules = if published { rules.messages_as_requests() } else { rules };
         let (json, raw) = (named(name, true), named(name, false));
-        let both = handle.requests_on(&[&json, &raw], rules).map_err(|why| register(&why))?;
+        let both = handle.requests_for_handler_on(&[&json, &raw], rules).map_err(|why| register(&why))?;
         let (event_loop, json) = (Arc::clone(&self.event_loop), json.id());
         Ok(Source::new(&self.event_loop, Serving(both), move |incoming| {
             let is_json = incoming.topic().is_under(json);

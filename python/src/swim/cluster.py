@@ -804,8 +804,8 @@ class Cluster(Running):
 
         An `async` function runs in the event loop, and is cancelled when its caller no longer waits. Any other function
         runs in a thread, so it may block. `swim.caller()` returns the caller. An exception is raised there as
-        `swim.Refused`. Cancelling the returned task ends the service. In another thread, this method waits until the
-        event loop has created that task.
+        `swim.Refused`. Cancelling the returned task ends the service, and so does serving its topic again. In another
+        thread, this method waits until the event loop has created that task.
 
         A message from `tell` runs the handler, too, unless this member subscribes to its topic. With `published`, so
         does one from `publish`.
