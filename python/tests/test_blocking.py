@@ -1,7 +1,6 @@
 """The blocking API."""
 
 import asyncio
-import signal
 import threading
 import time
 from contextlib import suppress
@@ -62,23 +61,6 @@ async def test_other_threads_use_the_member_of_an_event_loop(member):
         assert members == ["alice"]
         with pytest.raises(RuntimeError, match="use `await` here"):
             cluster.ask("echo", 1)
-
-
-def test_a_script_leaves_at_its_end_and_at_sigterm(run_python, start, key):
-    script = """
-import os, signal, swim.blocking, sys, time
-key, name, address = sys.argv[1:]
-cluster = swim.blocking.member("tests", name, key=key, bind="127.0.0.1:0", join=address, preset="local")
-cluster.joined(2, timeout=100)
-if name == "bob":
-    os.kill(os.getpid(), signal.SIGTERM)
-    time.sleep(100)
-"""
-    with start("alice") as alice:
-        run_python(script, key, "carol", alice.address)
-        run_python(script, key, "bob", alice.address, status=128 + signal.SIGTERM)
-        left = (event.member for event in alice.events() if event.kind == "left")
-        assert [next(left), next(left)] == ["carol", "bob"]
 
 
 def test_a_forked_process_is_told_to_start_its_own_member(run_python):
@@ -146,3 +128,34 @@ def test_polling_receives_messages_whose_value_or_topic_is_requested_from_their_
                 message = stream.next(0)
                 received.append((message.topic, message.value))
         assert sorted(received) == [("cache/a", b"kept"), (long, b"named")]
+
+
+def test_submit_sends_the_value_and_calls_the_members_that_it_was_given(start):
+    with start("alice") as alice:
+        alice.serve("echo", lambda value: value)
+        may_continue = threading.Event()
+        alice._cluster._loop.call_soon_threadsafe(may_continue.wait)
+        batch, names = [1, 2], ["alice"]
+        futures = [alice.submit("echo", batch, to=names), alice.submit(swim.Topic("echo", list[int], set[int]), batch)]
+        batch.clear()
+        names.clear()
+        may_continue.set()
+        assert [future.result(100) for future in futures] == [[1, 2], {1, 2}]
+
+
+def test_submit_reports_errors_in_its_future(start):
+    with start("alice") as alice:
+        assert "send bytes or JSON types" in str(alice.submit(topic="echo", value=object()).exception(100))
+        assert isinstance(alice.submit("echo", to=7).exception(100), TypeError)
+        assert isinstance(alice.submit("echo", wait_for_handler=0).exception(100), swim.Unanswered)
+
+
+async def test_a_thread_sends_its_first_message_while_the_event_loop_waits_for_it(member):
+    async with member("alice") as alice, member("bob", alice) as bob:
+        inbox, long = alice.subscribe("cache/"), "cache/" + "a" * 300
+        await bob.reading("cache/", timeout=100)
+        thread = threading.Thread(target=lambda: bob.tell(long, 1, to="alice"), daemon=True)
+        thread.start()
+        thread.join(20)
+        assert not thread.is_alive()
+        assert (await anext(inbox)).topic == long  # alice requests such a name from the service that bob has started

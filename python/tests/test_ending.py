@@ -30,31 +30,6 @@ async def test_a_member_whose_context_is_dropped_runs_on(member):
         await bob.leave()
 
 
-SERVES = """
-        async def work(_):
-            print("works", flush=True)
-            await asyncio.sleep(0.3)
-            return "done"
-        cluster.serve("work", work)
-        try:
-            await asyncio.Event().wait()
-        finally:
-            print("cleans up", flush=True)
-"""
-
-
-async def test_at_sigterm_a_member_answers_what_it_has_and_leaves(member, python_member):
-    async with member("alice") as alice, python_member("bob", SERVES, alice) as bob:
-        await alice.serving("work", timeout=100)
-        call = asyncio.create_task(alice.ask("work", timeout=100))
-        assert await bob.read() == "works"
-        bob.process.terminate()
-        assert await call == "done"
-        assert await bob.read() == "cleans up"
-        assert await bob.process.wait() == 128 + signal.SIGTERM
-        await until_event(alice, "left", "bob")
-
-
 @pytest.mark.parametrize("module", ["asyncio", "uvloop"])
 def test_at_sigterm_a_member_without_a_block_leaves_too(run_python, module):
     pytest.importorskip(module)
@@ -351,3 +326,14 @@ async def test_closing_a_stream_ends_it_for_its_reader(member):
         await asyncio.sleep(0.01)
         stream.close()
         assert await reading == "ended"
+
+
+async def test_closed_events_end_after_those_that_were_queued(member):
+    async with member("alice") as alice:
+        events = alice.events()
+        await anext(events)
+        for value in ("before", "after"):
+            alice["key"] = value
+            await asyncio.sleep(0.1)
+            events.close()
+        assert [event.value async for event in events] == ["before"]

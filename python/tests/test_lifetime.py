@@ -4,6 +4,7 @@ import asyncio
 import os
 import signal
 import socket
+import time
 from contextlib import contextmanager
 
 import pytest
@@ -119,24 +120,98 @@ async def test_a_message_that_a_full_send_queue_refuses_does_not_fail_the_next_f
 
 START = 'member("tests", "bob", key=sys.argv[1], bind="127.0.0.1:0", join=sys.argv[2], preset="local")'
 SEND = 'for number in range(20): bob.tell("data", bytes([number]) * 100_000, to="alice")'
+MAIN = f"async def main():\n global bob\n bob = await swim.{START}\n"
+# This runs after the functions that swim registers. Messages could otherwise arrive while Python is finalised.
+EXITS_AT_ONCE = "import atexit, os; atexit.register(os._exit, 0)"
+# The usual endings are in `test_bindings.py`.
 ENDINGS = {
-    "block": f"async def main():\n async with swim.{START} as bob:\n  {SEND}\nasyncio.run(main())",
-    "no block": f"async def main():\n bob = await swim.{START}\n {SEND}\nasyncio.run(main())",
-    "SIGTERM": f"async def main():\n async with swim.{START} as bob:\n  {SEND}\n  signal.raise_signal(15)\n"
-    "  await asyncio.Event().wait()\nasyncio.run(main())",
-    "blocking": f"with swim.blocking.{START} as bob:\n {SEND}",
-    "blocking, no block": f"bob = swim.blocking.{START}\n{SEND}",
+    "closed events": f"{MAIN} bob.events().close()\n await asyncio.sleep(0.01)\n {SEND}\n"
+    "asyncio.run(main())\nos._exit(0)",
+    "sys.exit": f"{MAIN} {SEND}\n sys.exit()\nasyncio.run(main())",
+    "own loop": f"{MAIN} {SEND}\nasyncio.new_event_loop().run_until_complete(main())",
+    "after the loop": f"{MAIN}asyncio.run(main())\n{SEND}",
+    "daemon thread": f"{MAIN}loop = asyncio.new_event_loop()\n"
+    "threading.Thread(target=loop.run_forever, daemon=True).start()\n"
+    f"asyncio.run_coroutine_threadsafe(main(), loop).result()\n{SEND}",
+    "leave of a cancelled task": f"{MAIN} {SEND}\n"
+    " async def run():\n  try: await asyncio.Event().wait()\n  finally: await bob.leave()\n"
+    " task = asyncio.create_task(run())\n await asyncio.sleep(0)\n task.cancel()\nasyncio.run(main())\nos._exit(0)",
     "blocking, in a function": f"def main():\n bob = swim.blocking.{START}\n {SEND}\nmain()",
-    "blocking, SIGTERM": f"bob = swim.blocking.{START}\n{SEND}\nsignal.raise_signal(15)",
     "blocking, flush": f"bob = swim.blocking.{START}\n{SEND}\nbob.flush(timeout=100)\nos._exit(0)",
 }
 
 
 @pytest.mark.parametrize("ending", ENDINGS)
 async def test_a_program_that_sends_and_ends_at_once_delivers_all(member, key, run_python, ending):
-    program = f"import asyncio, os, signal, swim.blocking, sys\n{ENDINGS[ending]}"
+    program = f"{EXITS_AT_ONCE}\nimport asyncio, swim.blocking, sys, threading\n{ENDINGS[ending]}"
     async with member("alice") as alice:
         inbox = alice.subscribe("data")
-        status = 143 if "SIGTERM" in ending else 0
-        assert await asyncio.to_thread(run_python, program, key, alice.address, status=status) == ""
-        assert [(await anext(inbox)).value for _ in range(20)] == [bytes([number]) * 100_000 for number in range(20)]
+        assert await asyncio.to_thread(run_python, program, key, alice.address) == ""
+        alice._member.crash()  # a leave would wait for a program that has only flushed
+    assert [(each.value[0], len(each.value)) async for each in inbox] == [(number, 100_000) for number in range(20)]
+
+
+STUCK = """
+import asyncio, contextlib, os, signal, swim, sys
+
+async def start(leave_within):
+    global bob
+    bob = await swim.member(
+        "tests", "bob", key=sys.argv[1], bind="127.0.0.1:0", join=sys.argv[2], preset="wan", leave_within=leave_within
+    )
+    await bob.reading("data", timeout=100)
+    os.kill(int(sys.argv[3]), signal.SIGSTOP)
+    await asyncio.sleep(0.1)
+    bob.tell("data", 1, to="alice")
+
+async def timeout():
+    await start(1000)
+    with contextlib.suppress(TimeoutError):
+        await asyncio.wait_for(bob.leave(), 0.1)
+
+async def ctrl_c():
+    await start(1000)
+    for delay in (0.1, 0.2):
+        asyncio.get_running_loop().call_later(delay, signal.raise_signal, signal.SIGINT)
+    try:
+        await asyncio.Event().wait()
+    finally:
+        await bob.leave()
+
+with contextlib.suppress(KeyboardInterrupt):
+    {run}
+"""
+
+
+@pytest.mark.parametrize(
+    "run",
+    [
+        "asyncio.run(timeout())",
+        "asyncio.run(ctrl_c())",
+        "asyncio.run(start(0.2))",
+        "asyncio.new_event_loop().run_until_complete(start(0.2))",
+    ],
+)
+async def test_a_program_that_gives_up_on_its_messages_exits_with_one_warning(key, python_member, run_python, run):
+    body = '        data = cluster.subscribe("data")\n        await asyncio.Event().wait()'
+    async with python_member("alice", body) as alice:
+        program, started = EXITS_AT_ONCE + STUCK.format(run=run), time.monotonic()
+        output = await asyncio.to_thread(run_python, program, key, alice.address, alice.process.pid)
+        assert time.monotonic() - started < 20, "it has waited until alice was declared dead"
+    assert len(output.splitlines()) == 1, output
+    assert '"alice" has not confirmed 1 message' in output
+
+
+def test_a_member_without_a_block_stays_usable_after_its_event_loop_and_exits_silently_without_its_seed(run_python):
+    program = """
+import asyncio, swim, sys
+
+async def main():
+    return await swim.member("tests", "bob", key=None, bind="127.0.0.1:0", join=sys.argv[1])
+
+bob = asyncio.run(main())
+bob["role"] = "late"
+print(bob["role"])
+"""
+    with silent_seed() as seed:
+        assert run_python(program, seed) == "late\n"

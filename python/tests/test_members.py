@@ -125,3 +125,24 @@ async def test_a_tolerated_pause_that_the_preset_cannot_keep_is_refused_with_the
         await member("alice", tolerated_pause=seconds)
     async with member("alice", tolerated_pause=3) as alice:
         assert alice.address
+
+
+async def test_lost_events_are_counted_in_their_place(member, monkeypatch):
+    async def write(*values):
+        for value in values:
+            alice["key"] = value
+            await asyncio.sleep(0.05)
+
+    async def read(count):
+        events = [await asyncio.wait_for(anext(alice.events()), 20) for _ in range(count)]
+        return [event.text[:8] if event.kind == "lagged" else event.value for event in events]
+
+    monkeypatch.setattr(swim.streams.Events, "MAX", 3)
+    async with member("alice") as alice:
+        await anext(alice.events())
+        await write(*"abcde")
+        assert await read(2) == ["a", "b"]
+        await write(*"fghi")
+        assert await read(4) == ["c", "2 events", "f", "3 events"]
+        await write("j")
+        assert await read(1) == ["j"]

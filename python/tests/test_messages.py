@@ -4,10 +4,12 @@ import asyncio
 import sys
 import threading
 from contextlib import closing
+from functools import partial
 
 import pytest
 
 import swim
+import swim.testing
 
 
 async def test_any_member_that_serves_a_topic_answers(member):
@@ -61,6 +63,62 @@ async def test_many_members_answer_and_those_that_cannot_say_why(member):
         assert alices == ("alice", 7, None)
         assert (bobs.member, bobs.value, str(bobs.error)) == ("bob", None, "no disk")
         assert bobs.error.context == {"device": "sda"}
+
+
+async def test_each_name_that_a_call_of_many_does_not_reach_has_one_error():
+    async with swim.testing.Network() as network:
+        alice, *servers, _ = await network.start("alice", "empty", "slow", "failing", "crashed", "idle")
+        for server, handler in zip(servers, [count, asyncio.sleep, len, count], strict=True):
+            server.serve("rows", partial(call_with, handler, 100 if server.name == "slow" else 0))
+        alice.serve("rows", lambda _: 7)
+        await alice.serving("rows", 5, timeout=100)
+        await network.crash("crashed")
+        async for members in alice.watch():
+            if len(members) == 5:
+                break
+
+        async def ask(names):
+            answers = [answer async for answer in alice.ask_many("rows", to=names, timeout=2)]
+            assert all(each.error.member == each.member for each in answers if each.error)
+            return sorted((each.member, each.value or (type(each.error), each.error.may_have_run)) for each in answers)
+
+        uncalled = (swim.Unanswered, False)
+        assert await ask(["alice", "empty", "slow", "failing", "crashed", "idle", "typo", "typo", ""]) == [
+            ("", uncalled),
+            ("alice", 7),
+            ("crashed", uncalled),
+            ("failing", (swim.Refused, True)),
+            ("idle", uncalled),
+            ("slow", (swim.TimedOut, True)),
+            ("typo", uncalled),
+        ]
+        texts = [str(answer.error) async for answer in alice.ask_many("rows", to=["empty", "idle", "typo"])]
+        assert texts == ['"idle" does not serve "rows"', 'no live member "typo"']
+        assert await ask(["alice", "empty", "alice"]) == [("alice", 7)]
+        assert await ask(["idle", "typo"]) == [(None, uncalled)]
+
+
+def call_with(handler, value, _request):
+    return handler(value)
+
+
+async def test_a_repeated_call_to_a_list_may_have_run_if_its_first_member_has_crashed():
+    async with swim.testing.Network() as network:
+        alice, bob = await network.start("alice", "bob")
+        has_started = asyncio.Event()
+
+        async def work(_):
+            has_started.set()
+            await asyncio.Event().wait()
+
+        bob.serve("work", work)
+        await alice.serving("work", timeout=100)
+        call = asyncio.create_task(alice.ask("work", to=["bob", "typo"], idempotent=True, timeout=2))
+        await has_started.wait()
+        await network.crash("bob")
+        with pytest.raises(swim.CallError) as failed:
+            await call
+        assert failed.value.may_have_run
 
 
 async def test_subscribers_get_what_is_published_told_and_broadcast(member):
@@ -135,6 +193,13 @@ async def test_telling_counts_those_that_listen_and_reaches_those_that_just_bega
         answers = alice.subscribe("answers")
         bob.tell("answers", 2, to="alice")
         assert (await anext(answers)).value == 2
+
+
+async def test_a_member_that_only_serves_a_topic_counts_as_its_reader(member):
+    async with member("alice") as alice, member("bob", alice) as bob:
+        alice.serve("job", print)
+        assert await bob.reading("job", timeout=100) == ["alice"]
+        assert await bob.publish("job") == 1
 
 
 async def test_a_slow_reader_is_told_how_many_messages_it_missed(member):
@@ -374,6 +439,14 @@ async def test_a_service_ends_when_its_task_is_cancelled(member):
         await asyncio.wait([service])
         with pytest.raises(ConnectionError, match="no member serves this topic"):
             await alice.ask("echo", 1)
+
+
+async def test_a_service_that_is_cancelled_at_once_ends_too(member):
+    async with member("alice") as alice:
+        service = alice.serve("echo", lambda value: value)
+        service.cancel()
+        await asyncio.wait([service])
+        assert await alice.serving("echo", 0) == []
 
 
 async def test_a_member_that_leaves_answers_the_requests_that_it_has(member):
