@@ -137,7 +137,7 @@ class Peer:
         self.process.stdin.write(f"{line}\n".encode())
 
 
-@pytest.fixture(name="process")
+@pytest.fixture(name="process", scope="session")
 def _process():
     """Start a program that prints and reads lines."""
     return process
