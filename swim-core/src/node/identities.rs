@@ -11,7 +11,7 @@
 use alloc::boxed::Box;
 
 use swim_codec::{
-    Addr, Ban, BanOutcome, Certificate, CertificateOutcome, Frame, Message, Proof, Proofs, Status,
+    Addr, Ban, BanOutcome, Certificate, CertificateOutcome, Frame, MemberId, Message, Proof, Proofs, Status,
 };
 
 use crate::event::Fact;
@@ -34,12 +34,12 @@ impl Node {
     pub fn ban(&mut self, now: Instant, ban: &Ban) -> BanOutcome {
         self.record(now, &JournalInput::Ban(ban));
         self.advance(now);
-        if self.cx.has_left() { BanOutcome::Untrusted } else { self.on_ban(ban) }
+        if self.cx.has_left() { BanOutcome::Untrusted } else { self.on_ban(ban, &[]) }
     }
 
     /// Returns whether a member is banned.
     #[must_use]
-    pub fn is_banned(&self, member: swim_codec::MemberId) -> bool {
+    pub fn is_banned(&self, member: MemberId) -> bool {
         self.cx.keyring.is_banned(member)
     }
 
@@ -120,7 +120,7 @@ impl Node {
                         is_own && is_signed && self.cx.keyring.has_certificate(frame.header.sender);
                     is_signed
                 }
-                Proof::Ban(ban) => self.on_ban(&ban) != BanOutcome::Untrusted,
+                Proof::Ban(ban) => self.on_ban(&ban, frame.body) != BanOutcome::Untrusted,
                 _ => true,
             };
             if !is_signed {
@@ -143,9 +143,13 @@ impl Node {
         }
     }
 
-    fn on_ban(&mut self, ban: &Ban) -> BanOutcome {
+    /// `body` is that of the frame with the ban. It has the later certificate of a member that has rejoined.
+    fn on_ban(&mut self, ban: &Ban, body: &[u8]) -> BanOutcome {
+        let had_certificate = self.cx.keyring.has_certificate(ban.name().id());
+        let known_bans = self.cx.keyring.bans_sum();
         let outcome = self.cx.keyring.ban(ban);
-        if matches!(outcome, BanOutcome::ShutOut | BanOutcome::Outlived { .. }) {
+        // Only a new ban, or the members would repeat it to each other for ever.
+        if self.cx.keyring.bans_sum() != known_bans {
             self.gossip_proof(Proof::Ban(ban.clone()));
         }
         if outcome == BanOutcome::ShutOut {
@@ -153,6 +157,13 @@ impl Node {
             if id == self.cx.id() {
                 self.cx.stop(Fact::Banned { member });
                 return outcome;
+            }
+            // The ban is history if it has revoked nothing that this node trusted, and the member has rejoined.
+            if !had_certificate && let Some(certificate) = certificate_of(id, body) {
+                let issued = certificate.issued();
+                if self.on_certificate(certificate) && !self.cx.keyring.is_banned(id) {
+                    return BanOutcome::Outlived { issued };
+                }
             }
             self.cx.events.push(Fact::Banned { member });
             let banned = self.cx.table.find_id(id).filter(|_| self.cx.is_live(id));
@@ -183,4 +194,12 @@ impl Node {
             self.cx.send(Outgoing::BanOfRecipient { to: Recipient::new(sender, from), ban, len });
         }
     }
+}
+
+/// Returns the first certificate of a member in the body of a frame.
+fn certificate_of(member: MemberId, body: &[u8]) -> Option<Certificate> {
+    Proofs::new(body).map_while(Result::ok).find_map(|proof| match proof {
+        Proof::Certificate(certificate) if certificate.member() == member => Some(certificate),
+        _ => None,
+    })
 }

@@ -150,6 +150,30 @@ fn a_member_returns_with_an_identity_that_was_issued_after_its_ban() {
     }
 }
 
+/// Returns the bans that `m4` reports after it has joined through this member.
+fn bans_reported_by_a_newcomer(world: &mut World, seed: u16) -> usize {
+    world.keyrings.insert(4, with_identity(4, 1_000, true));
+    world.enter(4, 4, 10, seed);
+    world.pass(SECOND * 10);
+    world.facts_at(4, |fact| matches!(fact, Fact::Banned { .. })).len()
+}
+
+#[test]
+fn a_newcomer_reports_a_ban_only_until_its_member_has_rejoined() {
+    for has_rejoined in [false, true] {
+        let mut world = cluster(3, &[], true);
+        give_ban(&mut world, 3);
+        world.pass(SECOND * 5);
+        if has_rejoined {
+            world.keyrings.insert(3, with_identity(3, 2_001, true));
+            world.enter(3, 3, 20, 1);
+            world.pass(SECOND * 10);
+        }
+        assert_eq!(bans_reported_by_a_newcomer(&mut world, 1), usize::from(!has_rejoined));
+        assert_eq!(alive(&world, 4).contains(&3), has_rejoined);
+    }
+}
+
 #[test]
 fn a_ban_outlives_the_restart_of_the_member_that_knows_it() {
     let mut world = cluster(2, &[], true);
