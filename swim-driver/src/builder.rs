@@ -348,6 +348,9 @@ impl<S> Builder<S> {
                     .map_err(|error| error.to_string())
             })?;
             node = restored.unwrap_or(node);
+            if let Some(ban) = node.ended_by() {
+                return Err(Error::Ended(ban.clone()));
+            }
             state.configured.clone_from(&self.registers);
             state.write_initial(&node)?;
         }

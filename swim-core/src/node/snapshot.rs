@@ -14,6 +14,7 @@ use crate::config::{Config, ConfigError, Local};
 use crate::contact::Absence;
 use crate::context::all_bans;
 use crate::earlier::mirror::{avoid_reserved_stamps, is_saved_mirror, publish_clock};
+use crate::event::Fact;
 use crate::gossip::Relay;
 use crate::machine::Instant;
 use crate::members::MemberIndex;
@@ -153,6 +154,7 @@ impl Node {
     ///   respond. Members that do not respond are not suspected. Call [`join`](Self::join) as without a snapshot;
     ///   [`Fact::HasJoined`](crate::Fact::HasJoined) reports only those seeds.
     /// * Members that may still run are [missing](Self::missing), so the node does not take itself for the only one.
+    /// * If it was banned and has no later identity, it has [ended](Self::ended_by) again.
     ///
     /// Read other parts of a snapshot, such as the registers of other members, with [`Snapshot`].
     ///
@@ -221,6 +223,11 @@ impl Node {
                 Proof::Certificate(certificate) => drop(node.cx.keyring.add_certificate(&certificate)),
                 _ => {}
             }
+        }
+        // The members ignore it, and it could not open the frames that would repeat its ban.
+        if node.cx.keyring.is_banned(node.cx.id()) {
+            let member = node.local().name().clone();
+            node.cx.stop(Fact::Banned { member });
         }
         Ok(node)
     }

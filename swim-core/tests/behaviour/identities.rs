@@ -187,6 +187,21 @@ fn a_ban_outlives_the_restart_of_the_member_that_knows_it() {
 }
 
 #[test]
+fn a_banned_member_that_restores_its_snapshot_ends_again_unless_it_has_a_later_identity() {
+    let mut world = cluster(3, &[], true);
+    give_ban(&mut world, 3);
+    world.pass(SECOND * 20);
+    let snapshot = world.nodes[&3].snapshot();
+    world.restore(3, 3, 20, &snapshot);
+    assert_eq!(world.nodes[&3].ended_by(), Some(&Fact::Banned { member: name("m3") }));
+
+    world.keyrings.insert(3, with_identity(3, 2_001, true));
+    world.restore(3, 3, 30, &snapshot);
+    world.pass(SECOND * 20);
+    all_see(&world, &[1, 2, 3]);
+}
+
+#[test]
 fn a_member_that_missed_a_ban_receives_it_when_tables_are_compared() {
     let mut world = cluster(5, &[], true);
     world.silent.extend([4, 5]);
