@@ -27,7 +27,8 @@ pub(crate) struct TrustStore {
 /// A member with a valid certificate.
 #[derive(Clone)]
 struct Peer {
-    issued: u64,
+    /// Kept for a ban that it outlives, with which it is then forwarded.
+    certificate: Certificate,
     secret: PairSecret,
     /// Whether the peer also has the certificate of this member, so that it can open frames sealed for it alone.
     is_mutual: bool,
@@ -63,7 +64,7 @@ pub enum CertificateOutcome {
 pub enum BanOutcome {
     /// The member is now banned. Forward the ban to the other members.
     ShutOut,
-    /// This ban, or a later one of the member, is already known.
+    /// This ban, or a later one of the member, is already in force.
     Known,
     /// The member already has an identity issued after the ban, which stays valid.
     Outlived {
@@ -81,7 +82,7 @@ impl TrustStore {
         // This member is its own peer, so that it can open frames of another host with a copy of its identity, and
         // detect the copy.
         let secret = identity.secret.diffie_hellman(&identity.certificate);
-        let itself = Peer { issued: identity.issued(), secret, is_mutual: true };
+        let itself = Peer { certificate: identity.certificate.clone(), secret, is_mutual: true };
         let peers = BTreeMap::from([(identity.certificate.member, itself)]);
         Self { identity, is_required, peers, bans: BTreeMap::new(), bans_sum: 0, subkeys: Subkeys::new() }
     }
@@ -89,7 +90,7 @@ impl TrustStore {
     fn add_certificate(&mut self, certificate: &Certificate) -> CertificateOutcome {
         let id = certificate.member;
         // The cheap checks come first: verifying a signature takes as long as opening two hundred frames.
-        if self.peers.get(&id).is_some_and(|peer| peer.issued >= certificate.issued) {
+        if self.peers.get(&id).is_some_and(|peer| peer.certificate.issued >= certificate.issued) {
             return CertificateOutcome::Known;
         }
         let banned = self.bans.get_mut(&id);
@@ -102,7 +103,7 @@ impl TrustStore {
             return CertificateOutcome::Untrusted;
         }
         let secret = self.identity.secret.diffie_hellman(certificate);
-        self.peers.insert(id, Peer { issued: certificate.issued, secret, is_mutual: false });
+        self.peers.insert(id, Peer { certificate: certificate.clone(), secret, is_mutual: false });
         self.subkeys.remove_partner(id);
         let Some(banned) = banned else { return CertificateOutcome::Accepted };
         banned.successor = Some(certificate.clone());
@@ -118,8 +119,11 @@ impl TrustStore {
     fn ban(&mut self, ban: &Ban) -> BanOutcome {
         let id = ban.name.id();
         let known = self.bans.get(&id);
-        if known.is_some_and(|known| known.ban.at >= ban.at) {
-            return BanOutcome::Known;
+        if let Some(known) = known.filter(|known| known.ban.at >= ban.at) {
+            return match &known.successor {
+                Some(successor) => BanOutcome::Outlived { issued: successor.issued },
+                None => BanOutcome::Known,
+            };
         }
         if known.is_none() && self.bans.len() >= BANS_MAX {
             return BanOutcome::Full;
@@ -127,21 +131,21 @@ impl TrustStore {
         if !self.identity.operator.verify_ban(ban) {
             return BanOutcome::Untrusted;
         }
-        let successor = known.and_then(|known| known.successor.clone());
-        let successor = successor.filter(|successor| successor.issued > ban.at);
+        let current = self.peers.get(&id).map(|peer| &peer.certificate);
+        let latest = current.or(known.and_then(|known| known.successor.as_ref()));
+        let successor = latest.filter(|certificate| certificate.issued > ban.at).cloned();
+        let outlived_by = successor.as_ref().map(|successor| successor.issued);
         self.bans.insert(id, BanEntry { ban: ban.clone(), successor });
         // Signatures are as good as random, so the sum of their first bytes identifies the set of bans in any order.
         self.bans_sum = self.bans.values().fold(0, |sum, entry| {
             let [a, b, c, d, e, f, g, h, ..] = entry.ban.signature;
             sum.wrapping_add(u64::from_be_bytes([a, b, c, d, e, f, g, h]))
         });
-        match self.peers.get(&id) {
-            Some(peer) if peer.issued > ban.at => BanOutcome::Outlived { issued: peer.issued },
-            _ => {
-                self.forget(id);
-                BanOutcome::ShutOut
-            }
+        if let Some(issued) = outlived_by {
+            return BanOutcome::Outlived { issued };
         }
+        self.forget(id);
+        BanOutcome::ShutOut
     }
 
     /// Returns the seal for a frame that only the member `to` can open; `None` without a certificate of it.

@@ -97,15 +97,29 @@ fn a_ban_revokes_earlier_certificates() {
     alice.add_certificate(identity("bob", 3).certificate());
     assert_eq!(alice.ban(&ban("bob", 4)), BanOutcome::ShutOut);
     assert!(alice.is_banned(member("bob")) && !alice.has_certificate(member("bob")));
+    assert_eq!([3, 4].map(|at| alice.ban(&ban("bob", at))), [BanOutcome::Known; 2]);
     assert_eq!(
         alice.add_certificate(identity("bob", 4).certificate()),
         CertificateOutcome::Banned(ban("bob", 4))
     );
     assert_eq!(alice.add_certificate(identity("bob", 5).certificate()), CertificateOutcome::AcceptedAfterBan);
     assert!(!alice.is_banned(member("bob")));
-    assert_eq!(alice.ban(&ban("bob", 4)), BanOutcome::Known);
+    assert_eq!(alice.ban(&ban("bob", 4)), BanOutcome::Outlived { issued: 5 });
     assert_eq!(alice.ban(&ban("alice", 9)), BanOutcome::ShutOut);
     assert!(alice.is_banned(member("alice")));
+}
+
+#[test]
+fn an_identity_outlives_earlier_bans_also_after_its_member_is_forgotten() {
+    let (mut alice, bob) = (keyring(&keys()[0], "alice"), identity("bob", 5));
+    alice.add_certificate(bob.certificate());
+    assert_eq!(alice.ban(&ban("bob", 3)), BanOutcome::Outlived { issued: 5 });
+    alice.forget(member("bob"));
+    assert!(!alice.is_banned(member("bob")));
+    assert_eq!(alice.bans().collect::<Vec<_>>(), [(&ban("bob", 3), Some(bob.certificate()))]);
+    assert_eq!(alice.ban(&ban("bob", 4)), BanOutcome::Outlived { issued: 5 });
+    assert_eq!(alice.ban(&ban("bob", 5)), BanOutcome::ShutOut);
+    assert!(alice.is_banned(member("bob")));
 }
 
 #[test]

@@ -315,7 +315,7 @@ fn a_ban_counts_only_if_the_operator_signed_it_and_the_identity_is_no_later_one(
     let foreign = OperatorKey::new([8; 32], 0).ban(name("m2"), 2_000);
     assert_eq!(node.ban(now, &foreign), BanOutcome::Untrusted);
     assert_eq!(node.ban(now, &ban(2, 999)), BanOutcome::Outlived { issued: 1_000 });
-    assert_eq!(node.ban(now, &ban(2, 999)), BanOutcome::Known);
+    assert_eq!(node.ban(now, &ban(2, 999)), BanOutcome::Outlived { issued: 1_000 });
     world.pass(SECOND * 10);
     assert_eq!((alive(&world, 1), alive(&world, 2)), (vec![1, 2], vec![1, 2]));
 }
