@@ -188,6 +188,14 @@ impl Wake for Waiters {
 }
 
 impl<S: Transport> State<S> {
+    /// Queues a request, and returns its sequence number. Another task may write it and read the reply as soon as the
+    /// lock is released, so the reply gets its slot here.
+    fn send(&mut self, request: &Request) -> u64 {
+        let seq = self.session.send(request);
+        self.replies.insert(seq, None);
+        seq
+    }
+
     /// Writes and reads until the socket blocks. Returns whether messages may have arrived, or the connection has
     /// failed.
     fn drive(&mut self, cx: &mut Context<'_>) -> bool {
@@ -312,13 +320,12 @@ impl<S: Transport> Client<S> {
 
     /// Sends a request and waits for its reply.
     pub async fn call(&self, request: &Request) -> Result<Reply, Error> {
-        let seq = self.shared.lock().session.send(request);
+        let seq = self.shared.lock().send(request);
         self.reply(seq).await
     }
 
     async fn reply(&self, seq: u64) -> Result<Reply, Error> {
         let slot = ReplySlot { shared: &self.shared, seq };
-        self.shared.lock().replies.insert(seq, None);
         let take = |state: &mut State<S>| state.replies.get_mut(&seq)?.take();
         let reply = poll_fn(|cx| slot.shared.poll(cx, take)).await?;
         reply.map_err(Error::Refused)
@@ -328,7 +335,7 @@ impl<S: Transport> Client<S> {
         // Registered under the same lock, so that no record can arrive before.
         let seq = {
             let mut state = self.shared.lock();
-            let seq = state.session.send(&request);
+            let seq = state.send(&request);
             state.records.insert(seq, VecDeque::new());
             seq
         };
@@ -408,7 +415,12 @@ impl<S: Transport> Drop for Records<S> {
         if !self.is_query && state.failure.is_none() {
             state.session.send(&Request::Stop(Stop { seq: self.seq }));
             let waker = Waker::from(Arc::clone(&self.client.shared.waiters));
-            state.drive(&mut Context::from_waker(&waker));
+            let has_read = state.drive(&mut Context::from_waker(&waker));
+            drop(state);
+            // The socket no longer has the messages of other tasks, so it may never wake them.
+            if has_read {
+                waker.wake();
+            }
         }
     }
 }
@@ -428,5 +440,86 @@ impl<S> fmt::Debug for Client<S> {
 impl<S: Transport> fmt::Debug for Records<S> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Records").field("seq", &self.seq).finish_non_exhaustive()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::pin::pin;
+    use std::sync::atomic::{AtomicBool, Ordering};
+    use std::thread;
+
+    use super::*;
+    use crate::ServerSession;
+
+    /// An agent in memory that replies within the write of a request, and wakes nobody.
+    struct Agent {
+        session: ServerSession,
+        unread: VecDeque<u8>,
+        /// While it is set, the replies are still on their way.
+        is_slow: bool,
+    }
+
+    impl Transport for Agent {
+        fn poll_read(&mut self, _: &mut Context<'_>, buf: &mut [u8]) -> Poll<io::Result<usize>> {
+            if self.unread.is_empty() || self.is_slow {
+                return Poll::Pending;
+            }
+            Poll::Ready(io::Read::read(&mut self.unread, buf))
+        }
+
+        fn poll_write(&mut self, _: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+            self.session.handle_data(bytes);
+            while let Some((call, _)) = self.session.poll_request() {
+                self.session.reply(call, Ok(Reply::Done));
+            }
+            let mut replies = Vec::new();
+            self.session.poll_transmit(&mut replies);
+            self.unread.extend(replies);
+            Poll::Ready(Ok(bytes.len()))
+        }
+    }
+
+    fn at_once<T>(command: impl Future<Output = Result<T, Error>>) -> T {
+        match pin!(command).poll(&mut Context::from_waker(Waker::noop())) {
+            Poll::Ready(result) => result.expect("the agent accepts it"),
+            Poll::Pending => panic!("the reply is lost"),
+        }
+    }
+
+    fn connect() -> Client<Agent> {
+        let agent = Agent { session: ServerSession::new(None), unread: VecDeque::new(), is_slow: false };
+        at_once(Client::over(agent, None))
+    }
+
+    #[test]
+    fn each_command_gets_its_reply_while_threads_share_a_client() {
+        let client = connect();
+        thread::scope(|scope| {
+            for _ in 0..4 {
+                scope.spawn(|| (0..2_000).for_each(|_| drop(at_once(client.call(&Request::Leave)))));
+            }
+        });
+        assert!(client.shared.lock().replies.is_empty());
+    }
+
+    #[test]
+    fn a_dropped_stream_wakes_the_task_whose_reply_it_has_read() {
+        struct Woken(AtomicBool);
+        impl Wake for Woken {
+            fn wake(self: Arc<Self>) {
+                self.0.store(true, Ordering::Relaxed);
+            }
+        }
+        let (client, woken) = (connect(), Arc::new(Woken(false.into())));
+        let records = at_once(client.stream("user"));
+        client.shared.lock().socket.is_slow = true;
+        let mut command = pin!(client.call(&Request::Leave));
+        let waker = Waker::from(Arc::clone(&woken));
+        assert!(command.as_mut().poll(&mut Context::from_waker(&waker)).is_pending());
+        client.shared.lock().socket.is_slow = false;
+        drop(records);
+        assert!(woken.0.load(Ordering::Relaxed));
+        at_once(command);
     }
 }
