@@ -10,7 +10,7 @@ use clap::ValueEnum;
 use smol::Timer;
 use smol::future::{FutureExt, block_on};
 use swim_core::{Addr, Instant, Machine as _, Member, Name, Node};
-use swim_driver::internal::{Routes, SystemRoutes};
+use swim_driver::internal::{Routes, StateFile, SystemRoutes};
 use swim_talk::Talk;
 use tokio::runtime;
 
@@ -36,6 +36,43 @@ pub(crate) enum Adapter {
 /// Handle of a running node. It has the same type for all adapters.
 pub(crate) type Handle<M = Talk> = adapter_smol::Handle<M>;
 pub(crate) type Events<M = Talk> = adapter_smol::Events<M>;
+
+/// Access to a running node, so that the simulation can run the code of commands and reloads without a driver.
+pub(crate) trait NodeAccess {
+    fn now(&self) -> Instant;
+    fn with<R>(&self, call: impl FnOnce(&mut Talk, Instant) -> R) -> R;
+    fn with_node<R>(&self, call: impl FnOnce(&Node) -> R) -> R;
+    /// Sets a state channel, or removes it.
+    fn write_channel(&self, channel: &str, value: Option<&[u8]>) -> Result<(), String>;
+    /// Blocks until the state is on the disk, if the node has a state file.
+    fn save_state(&self);
+}
+
+impl NodeAccess for Handle {
+    fn now(&self) -> Instant {
+        Handle::now(self)
+    }
+
+    fn with<R>(&self, call: impl FnOnce(&mut Talk, Instant) -> R) -> R {
+        Handle::with(self, call)
+    }
+
+    fn with_node<R>(&self, call: impl FnOnce(&Node) -> R) -> R {
+        Handle::with_node(self, call)
+    }
+
+    fn write_channel(&self, channel: &str, value: Option<&[u8]>) -> Result<(), String> {
+        let written = match value {
+            Some(value) => self.set_state(channel, value),
+            None => self.remove_state(channel),
+        };
+        written.map_err(|error| error.to_string())
+    }
+
+    fn save_state(&self) {
+        StateFile::save_now(self);
+    }
+}
 
 impl Adapter {
     pub(crate) fn spawn<M>(self, member: M, sockets: Sockets) -> io::Result<(Handle<M>, Events<M>)>

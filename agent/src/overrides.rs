@@ -24,7 +24,7 @@ use std::sync::Arc;
 use swim_core::{Key, Keyring, KeyringError};
 use zeroize::Zeroizing;
 
-use crate::adapter::Handle;
+use crate::adapter::NodeAccess;
 use crate::credentials::{fingerprints, read_key};
 use crate::files::{self, follow_links, remove, replace, with_suffix};
 use crate::problem::{Problem, warn};
@@ -102,7 +102,7 @@ impl KeyOverrides {
     }
 
     /// Updates a running node after the settings have changed. Returns whether its keys have changed.
-    pub(crate) fn reload(&self, handle: &Handle, configured: Keyring) -> bool {
+    pub(crate) fn reload(&self, handle: &impl NodeAccess, configured: Keyring) -> bool {
         let mut record = self.0.lock();
         let keyring = record.apply(configured);
         handle.with(|talk, _| {
@@ -121,7 +121,7 @@ impl KeyOverrides {
     /// Changes the keys of a running node, and saves the change. `installed` is the text of a new key.
     pub(crate) fn change(
         &self,
-        handle: &Handle,
+        handle: &impl NodeAccess,
         installed: Option<&str>,
         change: impl FnOnce(&mut Keyring) -> Result<(), String>,
     ) -> Result<(), String> {

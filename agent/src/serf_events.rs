@@ -239,7 +239,7 @@ impl Coalescer {
     }
 
     /// Returns the time at which [`take_due`](Self::take_due) has events, unless more are added.
-    fn due(&self) -> Option<Duration> {
+    pub(crate) fn due(&self) -> Option<Duration> {
         let bursts = self.change_burst.into_iter().chain(self.event_burst).map(Burst::end);
         bursts.chain(self.zones.due()).min()
     }

@@ -14,7 +14,7 @@ use smol::io::{AsyncReadExt, AsyncWriteExt};
 use smol::net::TcpStream;
 use swim_core::RegisterError;
 
-use crate::adapter::Handle;
+use crate::adapter::{Handle, NodeAccess};
 use crate::clock::Clock;
 use crate::config::{Check, LocalService};
 use crate::endpoint::Host;
@@ -115,17 +115,7 @@ impl Publisher {
     /// Writes the register of a service, or removes it.
     fn publish(&self, name: &str, status: Option<&ServiceStatus>) {
         let key = format!("{SERVICE_PREFIX}{name}");
-        let written = self.handle.with(|node, now| {
-            let written = match status {
-                Some(status) => registers::set(node, now, &key, &status.to_string()),
-                None => node.remove(now, &key),
-            };
-            if written.is_err() {
-                // Other members must not use an outdated status.
-                let _left = node.remove(now, &key);
-            }
-            written
-        });
+        let written = publish(&self.handle, name, status);
         // Other errors mean that the node is leaving.
         if written == Err(RegisterError::Full) && !self.is_full.swap(true, Ordering::Relaxed) {
             let why = registers::describe(&RegisterError::Full);
@@ -134,6 +124,26 @@ impl Publisher {
             ));
         }
     }
+}
+
+/// Writes the register of a service, or removes it.
+pub(crate) fn publish(
+    handle: &impl NodeAccess,
+    name: &str,
+    status: Option<&ServiceStatus>,
+) -> Result<(), RegisterError> {
+    let key = format!("{SERVICE_PREFIX}{name}");
+    handle.with(|node, now| {
+        let written = match status {
+            Some(status) => registers::set(node, now, &key, &status.to_string()),
+            None => node.remove(now, &key),
+        };
+        if written.is_err() {
+            // Other members must not use an outdated status.
+            let _left = node.remove(now, &key);
+        }
+        written
+    })
 }
 
 /// Number of consecutive failures after which a service is unhealthy.

@@ -9,6 +9,7 @@ use smol::stream::{self, Boxed, StreamExt};
 use swim_core::{Contact, ENDED_PEERS, LOST_PEERS, Node};
 use swim_driver::ChannelState;
 
+use super::changes::write_channel;
 use crate::adapter::Handle;
 use crate::text::abbreviate;
 
@@ -45,12 +46,12 @@ pub(super) fn answer(handle: &Handle, query: &Query) -> Option<Result<Boxed<Reco
         }
         SET => {
             let (channel, value) = split_write(&query.payload);
-            handle.set_state(&channel, value)
+            write_channel(handle, &channel, Some(value))
         }
-        REMOVE => handle.remove_state(&text(&query.payload)),
+        REMOVE => write_channel(handle, &text(&query.payload), None),
         _ => return None,
     };
-    Some(written.map(|()| confirmation(handle.clone())).map_err(|error| error.to_string()))
+    Some(written.map(|()| confirmation(handle.clone())))
 }
 
 /// Returns the channel and the value in the payload of [`SET`].

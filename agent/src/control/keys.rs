@@ -5,10 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use serf_rpc::{KeyReport, Request};
-use swim_core::{Key, KeyId, Keyring, KeyringError, Name, Suite};
+use swim_core::{Key, Name, Suite};
 
-use super::Agent;
 use super::client::fingerprint;
+use super::{Agent, changes};
 use crate::credentials::{fingerprints, read_key};
 use crate::reports::Report;
 use crate::reports::messages::{INTERNAL, QueryReply};
@@ -30,7 +30,10 @@ pub(super) async fn handle_internal_messages(agent: Arc<Agent>) {
         match &*report {
             Report::Event(event) if event.name == format!("{INTERNAL}force-leave") => {
                 if let Some((prune, name)) = event.payload.split_first() {
-                    agent.force_leave(&String::from_utf8_lossy(name), *prune != 0);
+                    let (name, departures) = (String::from_utf8_lossy(name), agent.troubles.departures());
+                    if let Some(left) = changes::force_leave(&agent.handle, departures, &name, *prune != 0) {
+                        agent.feed.publish(Report::Membership(left));
+                    }
                 }
             }
             Report::Query(query) => {
@@ -41,13 +44,15 @@ pub(super) async fn handle_internal_messages(agent: Arc<Agent>) {
                     "ping" => Ok(String::new()),
                     "list-keys" => Ok(agent.fingerprints().join("\n")),
                     "view" => Ok(agent.view(&payload)),
-                    command => agent.change_keys(command, &payload).map(|()| {
-                        if let Some(from) = &query.from {
-                            let command = command.trim_end_matches("-key");
-                            agent.log_command(from, &format!("keys {command} {}", fingerprint(&payload)));
-                        }
-                        String::new()
-                    }),
+                    command => {
+                        changes::change_keys(&agent.handle, &agent.overrides, command, &payload).map(|()| {
+                            if let Some(from) = &query.from {
+                                let command = command.trim_end_matches("-key");
+                                agent.log_command(from, &format!("keys {command} {}", fingerprint(&payload)));
+                            }
+                            String::new()
+                        })
+                    }
                 };
                 let (status, text) = result.map_or_else(|why| (ERROR, why), |text| (OK, text));
                 // Fails if the member no longer waits.
@@ -141,46 +146,11 @@ impl Agent {
         };
         Err(why.into())
     }
-
-    /// Changes the keys of this node.
-    fn change_keys(&self, command: &str, key: &str) -> Result<(), String> {
-        let keys = &self.overrides.keys;
-        match command {
-            "install-key" => {
-                let new = read_key(key)?;
-                keys.change(&self.handle, Some(key), |keyring| match keyring.install(new) {
-                    Ok(_) | Err(KeyringError::AlreadyInstalled) => Ok(()),
-                    Err(error) => Err(error.to_string()),
-                })
-            }
-            "use-key" => keys.change(&self.handle, None, |keyring| {
-                let id = find(keyring, key)?;
-                keyring.use_key(id).map_err(|error| error.to_string())
-            }),
-            "remove-key" => keys.change(&self.handle, None, |keyring| match find(keyring, key) {
-                Ok(id) => keyring.remove(id).map_err(|error| error.to_string()),
-                // The key has been removed already.
-                Err(_) => Ok(()),
-            }),
-            _ => Err(format!("this member does not support {command}")),
-        }
-    }
 }
 
 /// Returns the fingerprint of a key, so that the key itself is not sent. Clients may send a fingerprint, too.
 fn abbreviate(key: &str) -> String {
     read_key(key).map_or_else(|_| key.trim().into(), |key| key.fingerprint().to_string())
-}
-
-/// Returns the key with a fingerprint. A unique prefix of at least four digits is sufficient.
-fn find(keyring: &Keyring, fingerprint: &str) -> Result<KeyId, String> {
-    let matches = |key: &&Key| key.fingerprint().to_string().starts_with(fingerprint);
-    let mut found = keyring.keys().filter(matches);
-    match (found.next(), found.next()) {
-        (Some(key), None) if fingerprint.len() >= 4 => Ok(key.id()),
-        (Some(_), _) => Err(format!("{fingerprint} is too short to identify a key")),
-        (None, _) => Err(format!("this member has no key {fingerprint}")),
-    }
 }
 
 /// Responses of all members to one query.

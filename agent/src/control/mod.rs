@@ -3,6 +3,7 @@
 //!
 //! Each client has a bounded queue. A client that does not read it is disconnected, so the node never waits for one.
 
+pub(crate) mod changes;
 pub(crate) mod channels;
 mod client;
 mod keys;
@@ -120,7 +121,6 @@ impl Control {
         tasks::spawn(keys::handle_internal_messages(Arc::clone(&agent))).detach();
         tasks::spawn(view::compare_with_others(Arc::clone(&agent))).detach();
         tasks::spawn(view::inherit_failures(Arc::clone(&agent))).detach();
-        tasks::spawn(requests::watch_removed_members(Arc::clone(&agent))).detach();
         agent.end_maintenance_in_time();
         let port = CommandPort::new(Arc::clone(&agent));
         port.set(&settings.rpc, tokens)?;

@@ -4,29 +4,26 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::net::ToSocketAddrs;
 use std::num::NonZero;
-use std::sync::Arc;
 use std::thread::available_parallelism;
 use std::time::Duration;
 
-use serf_rpc::{Coordinate, ForceLeave, Join, Query, Reply, Request, Status, Tags};
+use serf_rpc::{Coordinate, ForceLeave, Join, Query, Reply, Request, Status};
 use smol::Timer;
-use swim_core::{Addr, Ban, BanOutcome, Entry, Fact, JoinFailure, Member, Node, Suite};
-use swim_driver::internal::StateFile;
+use swim_core::{Addr, Ban, BanOutcome, JoinFailure, Member, Suite};
 
-use super::Agent;
 use super::client::{OpenQuery, stamp};
 use super::members::{self, Filter};
 use super::view::VIEW;
+use super::{Agent, changes};
 use crate::adapter::{Handle, has_route, is_own, own_name};
 use crate::clock::{self, show_date};
 use crate::credentials::fingerprints;
 use crate::discovery::explain_own_addrs;
 use crate::endpoint::{Endpoint, parse_peer};
 use crate::mismatch::{Mismatch, is_serf_agent};
-use crate::registers::{self, Maintenance, VERSION, check_zone, is_maintenance, is_reserved};
+use crate::registers::{Maintenance, is_maintenance};
 use crate::reports::messages::INTERNAL;
-use crate::reports::{Membership, Report, node_metrics};
-use crate::sync::Received;
+use crate::reports::{Report, node_metrics};
 use crate::tasks;
 use crate::text::{join_failure, printable};
 
@@ -67,7 +64,7 @@ impl Agent {
                 self.messages.send(&event.name, &event.payload, event.coalesce).map(|()| Reply::Done)
             }
             Request::Tags(tags) => {
-                let changed = self.set_tags(&tags);
+                let changed = changes::set_tags(&self.handle, &self.overrides, &tags);
                 self.end_maintenance_in_time();
                 changed.map(|()| Reply::Done)
             }
@@ -113,25 +110,6 @@ impl Agent {
     fn members(&self) -> Vec<serf_rpc::Member> {
         let now = self.handle.now();
         self.handle.with_node(|node| members::all(node, self.troubles.departures(), now))
-    }
-
-    /// Removes tags, and then sets others.
-    fn set_tags(&self, tags: &Tags) -> Result<(), String> {
-        let reserved =
-            tags.delete_tags.iter().chain(tags.tags.keys()).find(|key| is_reserved(key) && *key != VERSION);
-        if let Some(key) = reserved {
-            return Err(format!("{key} is reserved for messages between members"));
-        }
-        for (key, value) in &tags.tags {
-            check_zone(key, value).map_err(|why| format!("{key}: {why}"))?;
-        }
-        self.handle.with(|member, now| registers::update(member, now, &tags.delete_tags, &tags.tags))?;
-        // Only the state has a maintenance, and the host may be switched off right after the reply.
-        if tags.delete_tags.iter().chain(tags.tags.keys()).any(|key| is_maintenance(key)) {
-            StateFile::save_now(&self.handle);
-        }
-        let removed = tags.delete_tags.iter().map(|key| (key, None));
-        self.overrides.tags.record(removed.chain(tags.tags.iter().map(|(key, value)| (key, Some(value)))))
     }
 
     /// Removes the registers about maintenance when it ends, so that operators need not remember it.
@@ -361,41 +339,6 @@ impl Agent {
             _ => "this node does not support bans".into(),
         })
     }
-
-    /// Handles the event that `swim force-leave` sends to all members: to subscribers, the member leaves.
-    pub(super) fn force_leave(&self, name: &str, prune: bool) {
-        if let Ok(member) = swim_core::Name::new(name) {
-            self.handle.with(|talk, now| talk.dismiss(now, member.id()));
-        }
-        let membership = self.handle.with_node(|node| {
-            let fact = self.troubles.departures().remove(node, name, prune)?;
-            Some(Membership { fact, member: entry(node, name) })
-        });
-        if let Some(membership) = membership {
-            self.feed.publish(Report::Membership(membership));
-        }
-    }
-}
-
-/// Reports members as left that die after an operator has removed them, until the node ends.
-pub(super) async fn watch_removed_members(agent: Arc<Agent>) {
-    let reports = agent.feed.subscribe();
-    while let Some(received) = reports.next().await {
-        let Received::Item(report) = received else { continue };
-        let Report::Membership(Membership { fact: Fact::Failed { member: failed, .. }, member }) = &*report
-        else {
-            continue;
-        };
-        if let Some(fact) = agent.troubles.departures().on_failed(failed) {
-            agent.feed.publish(Report::Membership(Membership { fact, member: member.clone() }));
-        }
-    }
-}
-
-fn entry(node: &Node, name: &str) -> Option<Entry> {
-    let member = node.member(name)?;
-    let registers = member.listed_registers().map(|(key, value)| (key.into(), value.into())).collect();
-    Some(Entry { peer: member.to_peer(), registers })
 }
 
 /// Registers without a valid date are values of the user, and stay.

@@ -291,7 +291,7 @@ fn log(level: LogLevel, command: &str, text: &str, wrote: &str) {
 }
 
 impl Rule {
-    fn matches(&self, event: &SerfEvent) -> bool {
+    pub(crate) fn matches(&self, event: &SerfEvent) -> bool {
         let (kind, name) = match event {
             SerfEvent::Members { change, .. } => (change.as_str(), None),
             SerfEvent::User(event) => ("user", Some(&*event.name)),

@@ -1,5 +1,6 @@
 //! Reports of a running node, for its output, its log and any number of readers in the process.
 
+pub(crate) mod members;
 pub(crate) mod messages;
 pub(crate) mod output;
 

@@ -3,10 +3,10 @@
 mod channels;
 mod hidden;
 mod last_member;
-mod reload;
+pub(crate) mod reload;
 mod session;
-mod start;
-mod status;
+pub(crate) mod start;
+pub(crate) mod status;
 
 use std::path::PathBuf;
 use std::sync::Arc;

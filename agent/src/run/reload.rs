@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde_json::json;
 use swim_core::{Identity, Keyring, Mode};
 
-use crate::adapter::Handle;
+use crate::adapter::{Handle, NodeAccess};
 use crate::config::{
     Change, Setting, Settings, Shown, Source, all_settings, check_files, check_own, check_peers, check_rpc,
     identify, keyring, mode,
@@ -119,16 +119,12 @@ impl Reloader {
 
     fn try_reload(&mut self) -> Result<ReloadOutcome, Problem> {
         let settings = self.source.load_node()?;
-        self.check(&settings)?;
+        check(&self.started, &settings)?;
         let mut changed =
             describe_changes(&self.current, &settings, |setting| setting.change == Change::Reload);
-        let keyring = self.keyring(&settings)?;
         let tokens = settings.rpc_auth_file.as_deref().map(rpc::read_tokens).transpose()?;
-        let bans = read_bans(&settings.bans)?;
-        self.warn_of_exclusion(&keyring);
-        let issued = |keyring: &Keyring| keyring.identity().map(Identity::issued);
-        let is_same_identity = issued(&keyring) == self.handle.with_node(|node| issued(node.keyring()));
-        let keys_changed = self.apply(&settings, keyring)?;
+        let Applied { keys_changed, is_same_identity } =
+            apply(&self.handle, &self.overrides, &self.current, &settings)?;
         if keys_changed && !changed.iter().any(|key| key.starts_with("key_file") || key.starts_with("secret"))
         {
             changed.push("the keys in their files".into());
@@ -136,7 +132,6 @@ impl Reloader {
         if self.port.set(&settings.rpc, tokens)? && !changed.iter().any(|key| key.starts_with("rpc")) {
             changed.push("the tokens in rpc_auth_file".into());
         }
-        apply_bans(&self.handle, &bans);
         if changed
             .iter()
             .any(|key| ["join", "peers", "discover", "dns"].iter().any(|name| key.starts_with(name)))
@@ -157,65 +152,83 @@ impl Reloader {
         Ok(ReloadOutcome { changed, needs_restart })
     }
 
-    /// Returns whether the keys have changed.
-    fn apply(&self, settings: &Settings, keyring: Keyring) -> Result<bool, Problem> {
-        self.handle.with(|node, now| {
-            registers::change(node, now, &self.current.all_registers(), &settings.all_registers())
-                .map_err(Problem::usage)?;
-            node.reconfigure(now, settings.protocol.clone())
-                .map_err(|error| Problem::usage(error.to_string()))
-        })?;
-        self.overrides.tags.apply(settings.all_registers());
-        Ok(self.overrides.keys.reload(&self.handle, keyring))
-    }
-
-    /// Leaves out the identity if the node has started without one, because it cannot get one while it runs.
-    fn keyring(&self, settings: &Settings) -> Result<Keyring, Problem> {
-        let keyring = keyring(settings, self.handle.now())?;
-        let mut identified = keyring.clone();
-        identify(settings, &mut identified)?;
-        let has_identity = self.handle.with_node(|node| node.keyring().identity().is_some());
-        Ok(if has_identity { identified } else { keyring })
-    }
-
-    /// Names the members that a new `identity_required` excludes. They would otherwise fail without an explanation.
-    fn warn_of_exclusion(&self, keyring: &Keyring) {
-        let excluded: Vec<_> = self.handle.with_node(|node| match keyring.requires_identity() {
-            true if !node.keyring().requires_identity() => {
-                let others = node.members().filter(|member| !member.has_identity());
-                others.map(|member| show(member.name())).collect()
-            }
-            _ => Vec::new(),
-        });
-        if !excluded.is_empty() {
-            let excluded = excluded.join(", ");
-            warn(&format!(
-                "identity_required excludes the members without an identity: {excluded}. Sign identities for them, or remove the setting"
-            ));
-        }
-    }
-
-    fn check(&self, settings: &Settings) -> Result<(), Problem> {
-        name_and_bind(settings)?;
-        check_own(settings)?;
-        check_rpc(settings)?;
-        // The node already uses its own files, and continues to run if they have become inaccessible.
-        let files = |settings: &Settings| (settings.state.clone(), settings.record.clone());
-        if files(settings) != files(&self.started) {
-            check_files(settings)?;
-        }
-        // The node stays bound to its first address until it restarts.
-        let Some(bind) = &self.started.bind else { return Ok(()) };
-        check_peers(settings, bind).map_err(|problem| match settings.bind.as_ref() == Some(bind) {
-            true => problem,
-            false => Problem::usage(format!("{problem}. The new value of bind applies only after a restart")),
-        })
-    }
-
     fn needs_restart(&self, settings: &Settings) -> Vec<&'static str> {
         let fixed = all_settings().filter(|setting| setting.change == Change::Restart);
         let changed = fixed.filter(|setting| (setting.show)(&self.started) != (setting.show)(settings));
         changed.map(|setting| setting.key).collect()
+    }
+}
+
+/// Rejects settings that a node cannot use which has started with `started`.
+pub(crate) fn check(started: &Settings, settings: &Settings) -> Result<(), Problem> {
+    name_and_bind(settings)?;
+    check_own(settings)?;
+    check_rpc(settings)?;
+    // The node already uses its own files, and continues to run if they have become inaccessible.
+    let files = |settings: &Settings| (settings.state.clone(), settings.record.clone());
+    if files(settings) != files(started) {
+        check_files(settings)?;
+    }
+    // The node stays bound to its first address until it restarts.
+    let Some(bind) = &started.bind else { return Ok(()) };
+    check_peers(settings, bind).map_err(|problem| match settings.bind.as_ref() == Some(bind) {
+        true => problem,
+        false => Problem::usage(format!("{problem}. The new value of bind applies only after a restart")),
+    })
+}
+
+/// What the files of the settings have changed, which a comparison of the settings does not show.
+pub(crate) struct Applied {
+    keys_changed: bool,
+    is_same_identity: bool,
+}
+
+/// Gives the node the tags, parameters, keys and bans of the settings.
+pub(crate) fn apply(
+    handle: &impl NodeAccess,
+    overrides: &Overrides,
+    current: &Settings,
+    settings: &Settings,
+) -> Result<Applied, Problem> {
+    let keyring = reloaded_keyring(handle, settings)?;
+    let bans = read_bans(&settings.bans)?;
+    warn_of_exclusion(handle, &keyring);
+    let issued = |keyring: &Keyring| keyring.identity().map(Identity::issued);
+    let is_same_identity = issued(&keyring) == handle.with_node(|node| issued(node.keyring()));
+    handle.with(|node, now| {
+        registers::change(node, now, &current.all_registers(), &settings.all_registers())
+            .map_err(Problem::usage)?;
+        node.reconfigure(now, settings.protocol.clone()).map_err(|error| Problem::usage(error.to_string()))
+    })?;
+    overrides.tags.apply(settings.all_registers());
+    let keys_changed = overrides.keys.reload(handle, keyring);
+    apply_bans(handle, &bans);
+    Ok(Applied { keys_changed, is_same_identity })
+}
+
+/// Leaves out the identity if the node has started without one, because it cannot get one while it runs.
+fn reloaded_keyring(handle: &impl NodeAccess, settings: &Settings) -> Result<Keyring, Problem> {
+    let keyring = keyring(settings, handle.now())?;
+    let mut identified = keyring.clone();
+    identify(settings, &mut identified)?;
+    let has_identity = handle.with_node(|node| node.keyring().identity().is_some());
+    Ok(if has_identity { identified } else { keyring })
+}
+
+/// Names the members that a new `identity_required` excludes. They would otherwise fail without an explanation.
+fn warn_of_exclusion(handle: &impl NodeAccess, keyring: &Keyring) {
+    let excluded: Vec<_> = handle.with_node(|node| match keyring.requires_identity() {
+        true if !node.keyring().requires_identity() => {
+            let others = node.members().filter(|member| !member.has_identity());
+            others.map(|member| show(member.name())).collect()
+        }
+        _ => Vec::new(),
+    });
+    if !excluded.is_empty() {
+        let excluded = excluded.join(", ");
+        warn(&format!(
+            "identity_required excludes the members without an identity: {excluded}. Sign identities for them, or remove the setting"
+        ));
     }
 }
 

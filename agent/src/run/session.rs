@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde_json::json;
 use serf_rpc::LogLevel;
 use smol::future::block_on;
-use swim_core::{Addr, Ban, Event, Fact, JoinFailure, Mode, Name, Node, Roster, ZONE, read_zone};
+use swim_core::{Addr, Ban, Event, Fact, JoinFailure, Mode, Name, Node, ZONE, read_zone};
 
 use crate::adapter::{Events, Handle, has_route, own_name};
 use crate::clock::{self, Skew, show_date, skew};
@@ -15,9 +15,9 @@ use crate::json;
 use crate::losses::Loss;
 use crate::mismatch::{Counters, Mismatch, is_serf_agent};
 use crate::problem::Problem;
-use crate::registers::visible_fact;
+use crate::reports::members::MemberReports;
 use crate::reports::output::{FirstLine, Output};
-use crate::reports::{Feed, Membership, Report};
+use crate::reports::{Feed, Report};
 use crate::run::hidden::HiddenLines;
 use crate::text::{self, Label, Line, printable, readable};
 use crate::trouble::{TroubleKind, Troubles};
@@ -30,7 +30,7 @@ pub(crate) struct Session<'a> {
     feed: Feed,
     troubles: Troubles,
     hidden: HiddenLines,
-    roster: Roster,
+    members: MemberReports,
     eviction: Option<Eviction>,
     join_failures: JoinFailures,
     zones: Spellings,
@@ -66,7 +66,7 @@ impl<'a> Session<'a> {
             feed,
             troubles,
             hidden,
-            roster: Roster::new(),
+            members: MemberReports::default(),
             eviction: None,
             join_failures: JoinFailures::default(),
             zones: Spellings::default(),
@@ -119,19 +119,11 @@ impl<'a> Session<'a> {
 
     fn handle_event(&mut self, event: &Event) -> Result<(), Problem> {
         tracing::debug!(version = event.version, fact = ?event.fact, "event");
-        let fact = &event.fact;
-        let before = fact.member().and_then(|name| self.roster.get(name.as_str()).cloned());
-        if self.roster.fold(event).is_err() {
-            // Events were lost.
-            self.roster = self.handle.with_node(Roster::of);
-        }
-        self.troubles.handle_fact(fact);
-        let Some(fact) = &visible_fact(fact, before.as_ref()) else { return Ok(()) };
-        if self.feed.has_readers() {
-            // A member that has just been forgotten is reported with its last registers.
-            let after = fact.member().and_then(|name| self.roster.get(name.as_str()).cloned());
-            let member = after.or(before);
-            self.feed.publish(Report::Membership(Membership { fact: fact.clone(), member }));
+        let reports = self.members.handle_event(&self.handle, self.troubles.departures(), event);
+        self.troubles.handle_fact(&event.fact);
+        let Some(fact) = &reports.first().map(|report| report.fact.clone()) else { return Ok(()) };
+        for report in reports {
+            self.feed.publish(Report::Membership(report));
         }
         match fact {
             Fact::NameConflict { addr } => self.eviction = Some(Eviction::NameConflict(addr.clone())),
@@ -176,13 +168,13 @@ impl<'a> Session<'a> {
         }
         let confirmations = self.handle.with_node(Node::leave_confirmations);
         let object = || {
-            let fields = json::with(json::fact(fact), "members", json!(self.roster.len()));
+            let fields = json::with(json::fact(fact), "members", json!(self.members.roster.len()));
             match fact {
                 Fact::JoinFailed { .. } => {
                     let fields = json::with(fields, "cause", json!(mismatch.as_ref().map(Mismatch::as_str)));
                     json::with(fields, "text", json!(mismatch.as_ref().map(Mismatch::in_words)))
                 }
-                Fact::Lagged { .. } => json::with(fields, "roster", json::roster(&self.roster)),
+                Fact::Lagged { .. } => json::with(fields, "roster", json::roster(&self.members.roster)),
                 Fact::HasLeft => json::with(fields, "confirmations", json!(confirmations)),
                 _ => fields,
             }
@@ -243,7 +235,7 @@ impl<'a> Session<'a> {
             }
             Fact::HasLeft => {
                 let detail = match leave_confirmations {
-                    0 if self.roster.is_empty() => "there were no other members".into(),
+                    0 if self.members.roster.is_empty() => "there were no other members".into(),
                     0 => format!(
                         "no member confirmed it within {}: others may report a failure instead",
                         leave_timeout()
@@ -253,7 +245,7 @@ impl<'a> Session<'a> {
                 Line::new(Label::gone("left"), text::show(&self.name), detail)
             }
             Fact::Joined { .. } | Fact::Failed { .. } | Fact::Left { .. } | Fact::Lagged { .. } => {
-                Line::of(fact).remark(&text::count(self.roster.len(), "member"))
+                Line::of(fact).remark(&text::count(self.members.roster.len(), "member"))
             }
             _ => Line::of(fact),
         }

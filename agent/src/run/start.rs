@@ -18,7 +18,7 @@ use swim_driver::internal::{
 use swim_talk::{Talk, TalkConfigError};
 use swim_trace::{InitialState, RecordError, Recording, record};
 
-use crate::adapter::Handle;
+use crate::adapter::NodeAccess;
 use crate::config::{Settings, check, identify, keyring, missing, unreachable};
 use crate::credentials::random;
 use crate::discovery::{Backoff, LookupFailure, Target, print_lookup_failures, seeds};
@@ -70,17 +70,39 @@ impl PreparedNode {
         let cluster = ClusterId::from_name(&settings.cluster);
         let local = Local { cluster, name, addr, epoch: epoch_now() };
         let (config, now) = (settings.protocol.clone(), Instant::ZERO);
-        let mut state = settings.state.as_ref().map(|file| StateFile::new(file, warn)).transpose()?;
-        state.as_mut().map(|state| state.lock(&local.name)).transpose()?;
-        let overrides = Overrides::open(settings.state.as_deref())?;
-        let keyring = overrides.keys.apply(keyring);
         let initial = InitialState { config, local, keyring, seed: *random()?, now, snapshot: None };
-        let (node, recording) =
-            create_node(settings, initial, sockets.local_addr(), state.as_mut(), &overrides.tags, output)?;
+        let RestoredNode { node, state, overrides, recording } =
+            RestoredNode::open(settings, initial, sockets.local_addr(), output)?;
         let http = settings.http.clone().map(|host| Port::open("http", host, listen));
         let dns = settings.serve_dns.clone().map(|host| Port::open("serve_dns", host, dns::listen));
         let (http, dns) = (http.transpose()?, dns.transpose()?);
         Ok(Self { node, sockets, http, dns, state, overrides, recording })
+    }
+}
+
+/// A node as its settings and its files describe it.
+pub(crate) struct RestoredNode {
+    pub(crate) node: Talk,
+    pub(crate) state: Option<StateFile>,
+    pub(crate) overrides: Overrides,
+    recording: Recording,
+}
+
+impl RestoredNode {
+    /// Locks and reads the state. `initial` has the keys of the settings, and no snapshot.
+    pub(crate) fn open(
+        settings: &Settings,
+        mut initial: InitialState,
+        bound: &Addr,
+        output: &Output,
+    ) -> Result<Self, Problem> {
+        let mut state = settings.state.as_ref().map(|file| StateFile::new(file, warn)).transpose()?;
+        state.as_mut().map(|state| state.lock(&initial.local.name)).transpose()?;
+        let overrides = Overrides::open(settings.state.as_deref())?;
+        initial.keyring = overrides.keys.apply(initial.keyring);
+        let (node, recording) =
+            create_node(settings, initial, bound, state.as_mut(), &overrides.tags, output)?;
+        Ok(Self { node, state, overrides, recording })
     }
 }
 
@@ -156,7 +178,7 @@ fn create_node(
     };
     node.watch_exits();
     node.report_loss();
-    let (mut talk, now) = (Talk::without_messages(node), Instant::ZERO);
+    let (mut talk, now) = (Talk::without_messages(node), initial.now);
     if let Err(error) = registers::apply(&mut talk, now, &wanted) {
         registers::apply(&mut talk, now, &configured).map_err(Problem::usage)?;
         warn(&format!("tags that commands have set were not restored: {error}"));
@@ -182,9 +204,9 @@ fn has_other_members(snapshot: &[u8]) -> bool {
 }
 
 /// Applies configured bans, which the node then gossips. Without a state file they would be lost at a restart.
-pub(super) fn apply_bans(handle: &Handle, bans: &[Ban]) {
+pub(crate) fn apply_bans(handle: &impl NodeAccess, bans: &[Ban]) {
     for ban in bans {
-        if let BanOutcome::Untrusted = handle.ban(ban) {
+        if let BanOutcome::Untrusted = handle.with(|talk, now| talk.ban(now, ban)) {
             let member = show(ban.name());
             warn(&format!(
                 "the ban of {member} was ignored: this node has no identity that the same operator has signed"

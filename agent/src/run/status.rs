@@ -119,7 +119,7 @@ pub(super) fn watch_troubles(
 ) {
     tasks::spawn(async move {
         let handle = troubles.handle().clone();
-        let (mut shown, mut with_symptoms) = (Debounce::default(), Debounce::default());
+        let mut changes = TroubleEvents::default();
         let mut key_file_matched = handle.now();
         loop {
             if keys.is_active_key_configured() {
@@ -134,28 +134,15 @@ pub(super) fn watch_troubles(
             if handle.with_node(Node::has_left) {
                 return;
             }
-            let without_symptoms = current.iter().filter(|trouble| !trouble.is_symptom).cloned().collect();
-            for (trouble, begins) in shown.update(handle.now(), without_symptoms) {
+            let print = |trouble: &Trouble, begins: bool| {
                 // The session prints a line for the events behind other troubles, unless a zone was lost then.
                 let is_failure = begins && trouble.kind == TroubleKind::Failed;
                 if trouble.kind.info().is_printed || (is_failure && hidden.reveal(&trouble.member)) {
-                    print_trouble(&trouble, begins, &feed, &output);
+                    print_trouble(trouble, begins, &feed, &output);
                 }
-                if trouble.kind.is_advisory() {
-                    continue;
-                }
-                events.publish(&Arc::new(SerfEvent::Trouble {
-                    trouble,
-                    begins,
-                    audience: Audience::AllKinds,
-                }));
-            }
-            for (trouble, begins) in with_symptoms.update(handle.now(), current) {
-                events.publish(&Arc::new(SerfEvent::Trouble {
-                    trouble,
-                    begins,
-                    audience: Audience::OneKind,
-                }));
+            };
+            for event in changes.update(handle.now(), current, print) {
+                events.publish(&Arc::new(event));
             }
             Timer::after(INTERVAL).await;
         }
@@ -183,6 +170,36 @@ fn print_trouble(trouble: &Trouble, begins: bool, feed: &Feed, output: &Output) 
         json::with(json::with(fields, "event", json!(TROUBLE)), "begins", json!(begins))
     };
     output.log(feed, line, object);
+}
+
+/// Turns the lists of current troubles into events for handlers.
+#[derive(Default)]
+pub(crate) struct TroubleEvents {
+    shown: Debounce,
+    with_symptoms: Debounce,
+}
+
+impl TroubleEvents {
+    /// Calls `show` with each trouble that begins or clears for people, who see no symptoms.
+    pub(crate) fn update(
+        &mut self,
+        now: Instant,
+        current: Vec<Trouble>,
+        show: impl Fn(&Trouble, bool),
+    ) -> Vec<SerfEvent> {
+        let mut events = Vec::new();
+        let without_symptoms = current.iter().filter(|trouble| !trouble.is_symptom).cloned().collect();
+        for (trouble, begins) in self.shown.update(now, without_symptoms) {
+            show(&trouble, begins);
+            if !trouble.kind.is_advisory() {
+                events.push(SerfEvent::Trouble { trouble, begins, audience: Audience::AllKinds });
+            }
+        }
+        for (trouble, begins) in self.with_symptoms.update(now, current) {
+            events.push(SerfEvent::Trouble { trouble, begins, audience: Audience::OneKind });
+        }
+        events
+    }
 }
 
 /// Keeps flapping troubles from flooding operators.

@@ -1,0 +1,47 @@
+//! Turns the events of the node into reports about members, as handlers and clients see them.
+
+use swim_core::{Entry, Event, Fact, Node, Roster};
+
+use crate::adapter::NodeAccess;
+use crate::departures::Departures;
+use crate::registers::visible_fact;
+use crate::reports::Membership;
+
+#[derive(Default)]
+pub(crate) struct MemberReports {
+    /// The live members as of the last event.
+    pub(crate) roster: Roster,
+}
+
+impl MemberReports {
+    /// Returns the report about an event, and then those that follow from it. Returns none if users do not see it.
+    pub(crate) fn handle_event(
+        &mut self,
+        handle: &impl NodeAccess,
+        departures: &Departures,
+        event: &Event,
+    ) -> Vec<Membership> {
+        let of_roster = |roster: &Roster| roster.get(event.fact.member()?.as_str()).cloned();
+        let before = of_roster(&self.roster);
+        if self.roster.fold(event).is_err() {
+            // Events were lost.
+            self.roster = handle.with_node(Roster::of);
+        }
+        let Some(fact) = visible_fact(&event.fact, before.as_ref()) else { return Vec::new() };
+        // A member that has just been removed is reported with its last registers.
+        let member = of_roster(&self.roster).or(before);
+        let mut reports = vec![Membership { fact, member: member.clone() }];
+        // An operator may have removed the member before it was declared dead.
+        if let Fact::Failed { member: failed, .. } = &event.fact {
+            reports.extend(departures.on_failed(failed).map(|fact| Membership { fact, member }));
+        }
+        reports
+    }
+}
+
+/// Returns a member of the node's table, which may have departed.
+pub(crate) fn entry(node: &Node, name: &str) -> Option<Entry> {
+    let member = node.member(name)?;
+    let registers = member.listed_registers().map(|(key, value)| (key.into(), value.into())).collect();
+    Some(Entry { peer: member.to_peer(), registers })
+}
