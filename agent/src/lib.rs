@@ -54,6 +54,7 @@ mod simulation;
 mod sync;
 #[cfg_attr(windows, path = "system_windows.rs")]
 mod system;
+mod tags;
 mod tasks;
 mod text;
 mod trouble;

@@ -1,5 +1,5 @@
-//! Keys and registers that commands have changed, in files beside the state. They survive a restart, until the settings
-//! change.
+//! Keys and [tags](crate::tags) that commands have changed, in files beside the state. They survive a restart, until the
+//! settings change.
 //!
 //! The file for keys is text:
 //!
@@ -12,11 +12,7 @@
 //!
 //! `settings` lists the fingerprints of the keys in the settings, and `ring` those of all keys of the node. The first
 //! key seals. Each `key` is one that the settings do not have.
-//!
-//! The file for registers is a JSON object. It maps each key to two values, which may be `null`: the one in the
-//! settings when a command changed the register, and the one that the command set.
 
-use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -28,29 +24,26 @@ use crate::adapter::NodeAccess;
 use crate::credentials::{fingerprints, read_key};
 use crate::files::{self, follow_links, remove, replace, with_suffix};
 use crate::problem::{Problem, warn};
-use crate::registers::is_maintenance;
 use crate::sync::Mutex;
-use crate::text::assignment;
+use crate::tags::OwnTags;
 
-/// Extensions of the files, which follow the name of the state file.
+/// Extension of the file, which follows the name of the state file.
 const KEYS: &str = ".keys";
-const TAGS: &str = ".tags";
 const KEYS_HEADER: &str = "# Keys that commands changed. The node reads this when it starts.";
-/// Maximum size of the files in bytes: more than the maximum number of keys and registers of a node need.
+/// Maximum size of the file in bytes: more than the maximum number of keys of a node needs.
 const KEYS_MAX: usize = 8 * 1024;
-const TAGS_MAX: usize = 128 * 1024;
 
 /// Clones share their state.
 #[derive(Clone)]
 pub(crate) struct Overrides {
     pub(crate) keys: KeyOverrides,
-    pub(crate) tags: TagOverrides,
+    pub(crate) tags: OwnTags,
 }
 
 impl Overrides {
     /// Reads the files beside a state. Without a state file, changes last until the node ends.
     pub(crate) fn open(state: Option<&Path>) -> Result<Self, Problem> {
-        Ok(Self { keys: KeyOverrides::open(state)?, tags: TagOverrides::open(state) })
+        Ok(Self { keys: KeyOverrides::open(state)?, tags: OwnTags::open(state) })
     }
 }
 
@@ -236,118 +229,4 @@ fn read_keys(file: &Path) -> Result<Option<(Vec<String>, KeyChanges)>, Problem> 
         }
     }
     Ok(Some((settings, changes)))
-}
-
-type Tags = BTreeMap<String, String>;
-
-#[derive(Clone)]
-pub(crate) struct TagOverrides(Arc<Mutex<TagRecord>>);
-
-struct TagRecord {
-    file: Option<PathBuf>,
-    settings: Tags,
-    changes: BTreeMap<String, TagChange>,
-}
-
-/// Value in the settings, and value that a command has set.
-type TagChange = [Option<String>; 2];
-
-impl TagOverrides {
-    fn open(state: Option<&Path>) -> Self {
-        let file = state.map(|state| with_suffix(&follow_links(state), TAGS));
-        let changes = file.as_deref().map(read_tags).unwrap_or_default();
-        Self(Arc::new(Mutex::new(TagRecord { file, settings: Tags::new(), changes })))
-    }
-
-    /// Applies the changes of commands to the registers of the settings. A change is dropped if the settings have
-    /// another value for its key than before.
-    pub(crate) fn apply(&self, settings: Tags) -> Tags {
-        let mut record = self.0.lock();
-        let mut tags = settings.clone();
-        record.settings = settings;
-        let TagRecord { settings, changes, .. } = &mut *record;
-        changes.retain(|key, [before, _]| settings.get(key) == before.as_ref());
-        for (key, [_, value]) in changes {
-            match value {
-                Some(value) => tags.insert(key.clone(), value.clone()),
-                None => tags.remove(key),
-            };
-        }
-        tags
-    }
-
-    /// Names the changes that a node keeps although it has restored no state. They are right for a renamed host, and wrong
-    /// for one that has started from the image of another.
-    pub(crate) fn warn_of_changes_without_state(&self) {
-        let record = self.0.lock();
-        let Some(file) = record.file.as_ref().filter(|_| !record.changes.is_empty()) else { return };
-        let changes: Vec<_> = record
-            .changes
-            .iter()
-            .map(|(key, [_, value])| assignment(key, value.as_deref().map(str::as_bytes)))
-            .collect();
-        warn(&format!(
-            "this node has no state, but takes tags from {}: {}. If they belong to another host, delete that file, \
-             and restart the node",
-            file.display(),
-            changes.join(", ")
-        ));
-    }
-
-    /// Saves registers that a command has set, or removed if the value is `None`.
-    pub(crate) fn record<'a>(
-        &self,
-        changes: impl Iterator<Item = (&'a String, Option<&'a String>)>,
-    ) -> Result<(), String> {
-        let mut record = self.0.lock();
-        // The state itself contains the registers about maintenance.
-        for (key, value) in changes.filter(|(key, _)| !is_maintenance(key)) {
-            let configured = record.settings.get(key).cloned();
-            if configured.as_ref() == value {
-                record.changes.remove(key);
-            } else {
-                record.changes.insert(key.clone(), [configured, value.cloned()]);
-            }
-        }
-        let Some(file) = &record.file else { return Ok(()) };
-        let written = serde_json::to_vec(&record.changes).map_err(io::Error::other);
-        written.and_then(|text| replace(file, &text)).map_err(|error| {
-            let (file, why) = (file.display(), files::write_error(&error));
-            format!("the tags have changed, but a restart will undo this: cannot write {file}: {why}")
-        })
-    }
-}
-
-fn read_tags(file: &Path) -> BTreeMap<String, TagChange> {
-    let why = match files::read(file, TAGS_MAX) {
-        Ok(text) => match serde_json::from_str(&text) {
-            Ok(changes) => return changes,
-            Err(error) => format!("{} is damaged: {error}", file.display()),
-        },
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return BTreeMap::new(),
-        Err(error) => files::cannot_read("", file, &error),
-    };
-    warn(&format!("the tags that commands have set are lost: {why}"));
-    BTreeMap::new()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn tags(tags: &[(&str, &str)]) -> Tags {
-        tags.iter().map(|&(key, value)| (key.into(), value.into())).collect()
-    }
-
-    #[test]
-    fn a_change_by_a_command_lasts_until_the_settings_change() {
-        let overrides = TagOverrides::open(None);
-        let settings = tags(&[("role", "web"), ("zone-x", "a")]);
-        assert_eq!(overrides.apply(settings.clone()), settings);
-        let (drain, yes, role) = ("drain".to_owned(), "yes".to_owned(), "role".to_owned());
-        overrides.record([(&drain, Some(&yes)), (&role, None)].into_iter()).expect("there is no file");
-        assert_eq!(overrides.apply(settings), tags(&[("drain", "yes"), ("zone-x", "a")]));
-        let other = tags(&[("role", "db"), ("zone-x", "a")]);
-        assert_eq!(overrides.apply(other), tags(&[("drain", "yes"), ("role", "db"), ("zone-x", "a")]));
-    }
 }

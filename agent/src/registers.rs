@@ -60,6 +60,11 @@ pub(crate) fn channel_of(key: &str) -> Option<&str> {
     key.strip_prefix("state/").filter(|channel| !channel.is_empty())
 }
 
+/// Returns the key of the tag that also writes to a state channel.
+pub(crate) fn tag_of_channel(channel: &str) -> String {
+    format!("state/{channel}")
+}
+
 /// Returns a fact as users see it, or `None` if it is about a register that is not a tag. `before` is its member in a
 /// roster that has not applied it yet.
 pub(crate) fn visible_fact(fact: &Fact, before: Option<&Entry>) -> Option<Fact> {
@@ -268,7 +273,8 @@ pub(crate) fn without_superseded_tags(snapshot: &[u8], node: &Node, wanted: &Reg
     copy_snapshot(&snapshot, &snapshot.origin, |record| !is_superseded(record))
 }
 
-/// Applies the differences between old and new settings. Keeps registers that commands have set.
+/// Applies the differences between two sets of tags: all of them, or none if one does not fit. Keeps other registers, such
+/// as those of a bridge.
 pub(crate) fn change<M>(node: &mut M, now: Instant, old: &Registers, new: &Registers) -> Result<(), String>
 where
     M: Membership + SetRegisters,
@@ -276,7 +282,7 @@ where
     let is_outdated = |key: &&String| !new.contains_key(*key) && !node.node().is_mirror(key);
     let outdated: Vec<_> = old.keys().filter(is_outdated).cloned().collect();
     let changed = new.iter().filter(|(key, value)| old.get(*key) != Some(value));
-    write(node, now, &outdated, changed.collect())?;
+    update(node, now, &outdated, &changed.map(|(key, value)| (key.clone(), value.clone())).collect())?;
     publish_version(node, now);
     Ok(())
 }

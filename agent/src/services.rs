@@ -14,14 +14,15 @@ use smol::io::{AsyncReadExt, AsyncWriteExt};
 use smol::net::TcpStream;
 use swim_core::RegisterError;
 
-use crate::adapter::{Handle, NodeAccess};
+use crate::adapter::Handle;
 use crate::clock::Clock;
 use crate::config::{Check, LocalService};
 use crate::endpoint::Host;
 use crate::handlers::{CommandOutcome, CommandResult, run_check};
 use crate::problem::{Problem, warn};
-use crate::registers::{self, SERVICE_PREFIX, ServiceStatus};
+use crate::registers::{self, ServiceStatus};
 use crate::sync::Mutex;
+use crate::tags::OwnTags;
 use crate::tasks::{self, StopSignal, Worker, within};
 
 /// The services of this host. Clones share their state.
@@ -44,29 +45,26 @@ struct CheckedService {
 #[derive(Clone)]
 struct Publisher {
     handle: Handle,
+    tags: OwnTags,
     clock: Clock,
     /// Whether the lack of room for registers has been reported.
     is_full: Arc<AtomicBool>,
 }
 
 impl Services {
-    pub(crate) fn new(handle: Handle, clock: Clock) -> Self {
-        let publisher = Publisher { handle, clock, is_full: Arc::default() };
+    pub(crate) fn new(handle: Handle, tags: OwnTags, clock: Clock) -> Self {
+        let publisher = Publisher { handle, tags, clock, is_full: Arc::default() };
         Self(Arc::new(ServiceState { publisher, running: Mutex::new(Some(Vec::new())) }))
     }
 
-    /// Replaces the services to check.
+    /// Replaces the services to check, after [`OwnTags`] has got the same settings.
     pub(crate) fn set(&self, services: &[LocalService], interval: Duration) -> Result<(), Problem> {
         let mut running = self.0.running.lock();
         let Some(running) = &mut *running else { return Ok(()) };
         let is_same = |old: &CheckedService| old.interval == interval && services.contains(&old.service);
         let (same, outdated): (Vec<_>, Vec<_>) = std::mem::take(running).into_iter().partition(is_same);
         *running = same;
-        for name in stop(outdated) {
-            if !services.iter().any(|service| service.name == name) {
-                self.0.publisher.publish(&name, None);
-            }
-        }
+        stop(outdated);
         for service in services {
             if !running.iter().any(|known| known.service == *service) {
                 let (publisher, wanted) = (self.0.publisher.clone(), service.clone());
@@ -81,21 +79,23 @@ impl Services {
     /// Stops all checks and removes the registers, because the node leaves.
     pub(crate) fn end(&self) {
         let mut running = self.0.running.lock();
-        let names = stop(running.take().unwrap_or_default());
-        names.iter().for_each(|name| self.0.publisher.publish(name, None));
+        for key in stop(running.take().unwrap_or_default()) {
+            // Fails only if the node is leaving already.
+            let _removed = self.0.publisher.handle.with(|node, now| node.remove(now, &key));
+        }
     }
 }
 
-/// Stops the checks of these services in parallel, and returns their names.
+/// Stops the checks of these services in parallel, and returns the keys of their tags.
 fn stop(mut services: Vec<CheckedService>) -> Vec<String> {
     services.iter_mut().for_each(|running| running.worker.stop());
-    services.into_iter().map(|running| running.service.name).collect()
+    services.into_iter().map(|running| running.service.tag()).collect()
 }
 
 impl Publisher {
     fn check_until(&self, service: &LocalService, interval: Duration, stop: &StopSignal) {
         // After a reload, the service may be published already.
-        let key = format!("{SERVICE_PREFIX}{}", service.name);
+        let key = service.tag();
         let published =
             self.handle.with_node(|node| node.local().register(&key).and_then(ServiceStatus::parse));
         let healthy = ServiceStatus { port: service.port, failing: None };
@@ -105,17 +105,15 @@ impl Publisher {
             let Some(result) = check_once(&service.check, self.clock, stop) else { return };
             health.record(result);
             let now = ServiceStatus { port: service.port, failing: health.failing().map(Into::into) };
-            self.publish(&service.name, Some(&now));
+            self.publish(&key, &now);
             if stop.wait_timeout(next.saturating_sub(self.clock.now())) {
                 return;
             }
         }
     }
 
-    /// Writes the register of a service, or removes it.
-    fn publish(&self, name: &str, status: Option<&ServiceStatus>) {
-        let key = format!("{SERVICE_PREFIX}{name}");
-        let written = publish(&self.handle, name, status);
+    fn publish(&self, key: &str, status: &ServiceStatus) {
+        let written = self.tags.set_result(&self.handle, key, &status.to_string());
         // Other errors mean that the node is leaving.
         if written == Err(RegisterError::Full) && !self.is_full.swap(true, Ordering::Relaxed) {
             let why = registers::describe(&RegisterError::Full);
@@ -124,26 +122,6 @@ impl Publisher {
             ));
         }
     }
-}
-
-/// Writes the register of a service, or removes it.
-pub(crate) fn publish(
-    handle: &impl NodeAccess,
-    name: &str,
-    status: Option<&ServiceStatus>,
-) -> Result<(), RegisterError> {
-    let key = format!("{SERVICE_PREFIX}{name}");
-    handle.with(|node, now| {
-        let written = match status {
-            Some(status) => registers::set(node, now, &key, &status.to_string()),
-            None => node.remove(now, &key),
-        };
-        if written.is_err() {
-            // Other members must not use an outdated status.
-            let _left = node.remove(now, &key);
-        }
-        written
-    })
 }
 
 /// Number of consecutive failures after which a service is unhealthy.

@@ -5,6 +5,7 @@ use std::str::FromStr;
 
 use crate::config::refusal;
 use crate::endpoint::{Host, parse_host};
+use crate::registers::SERVICE_PREFIX;
 
 /// Maximum number of services. Each needs a register, and a member has 64.
 const SERVICES_MAX: usize = 32;
@@ -50,6 +51,11 @@ impl LocalService {
         let port = port.ok_or_else(|| format!("{name}: expected a port from 1 to 65535"))?;
         let check = check.parse().map_err(|why| format!("{name}: {why}"))?;
         Ok(Self { name: name.to_ascii_lowercase(), port, check })
+    }
+
+    /// Returns the key of its tag.
+    pub(crate) fn tag(&self) -> String {
+        format!("{SERVICE_PREFIX}{}", self.name)
     }
 
     /// Returns a copy without commands and URL queries, which may contain passwords.

@@ -16,6 +16,7 @@ use crate::config::rule::Rule;
 use crate::endpoint::{Endpoint, Host, ServiceName, selector_of};
 use crate::registers::Registers;
 use crate::rpc::Rpc;
+use crate::tags::ConfiguredTags;
 
 /// The values of all settings, each within its range.
 #[derive(Clone)]
@@ -126,10 +127,13 @@ impl Settings {
         !self.peers.is_empty() || !self.discover.is_empty() || self.discover_command.is_some()
     }
 
-    /// Returns the registers of the node, including the zone.
-    pub(crate) fn all_registers(&self) -> Registers {
+    /// Returns the tags of the node, including the zone.
+    pub(crate) fn tags(&self) -> ConfiguredTags {
         let zone = self.zone.iter().map(|zone| (ZONE.to_owned(), zone.clone()));
-        self.registers.clone().into_iter().chain(zone).collect()
+        ConfiguredTags {
+            values: self.registers.clone().into_iter().chain(zone).collect(),
+            checked: self.services.iter().map(LocalService::tag).collect(),
+        }
     }
 
     /// Returns the name of a setting as the user has written it.

@@ -1,4 +1,4 @@
-//! What an operator's commands change on this node: its tags, state channels, keys and removed members.
+//! What an operator's commands change on this node: its tags, keys and removed members.
 
 use serf_rpc::Tags;
 use swim_core::{Key, KeyId, Keyring, KeyringError, Name};
@@ -7,7 +7,7 @@ use crate::adapter::NodeAccess;
 use crate::credentials::read_key;
 use crate::departures::Departures;
 use crate::overrides::Overrides;
-use crate::registers::{self, VERSION, check_zone, is_maintenance, is_reserved};
+use crate::registers::{VERSION, check_zone, is_reserved};
 use crate::reports::Membership;
 use crate::reports::members::entry;
 
@@ -21,22 +21,7 @@ pub(crate) fn set_tags(handle: &impl NodeAccess, overrides: &Overrides, tags: &T
     for (key, value) in &tags.tags {
         check_zone(key, value).map_err(|why| format!("{key}: {why}"))?;
     }
-    handle.with(|member, now| registers::update(member, now, &tags.delete_tags, &tags.tags))?;
-    // Only the state has a maintenance, and the host may be switched off right after the reply.
-    if tags.delete_tags.iter().chain(tags.tags.keys()).any(|key| is_maintenance(key)) {
-        handle.save_state();
-    }
-    let removed = tags.delete_tags.iter().map(|key| (key, None));
-    overrides.tags.record(removed.chain(tags.tags.iter().map(|(key, value)| (key, Some(value)))))
-}
-
-/// Sets a state channel, or removes it.
-pub(crate) fn write_channel(
-    handle: &impl NodeAccess,
-    channel: &str,
-    value: Option<&[u8]>,
-) -> Result<(), String> {
-    handle.write_channel(channel, value)
+    overrides.tags.update(handle, &tags.delete_tags, &tags.tags)
 }
 
 /// Handles the event that `swim force-leave` sends to all members. Returns the report with which the member leaves for

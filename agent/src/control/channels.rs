@@ -9,8 +9,8 @@ use smol::stream::{self, Boxed, StreamExt};
 use swim_core::{Contact, ENDED_PEERS, LOST_PEERS, Node};
 use swim_driver::ChannelState;
 
-use super::changes::write_channel;
 use crate::adapter::Handle;
+use crate::tags::OwnTags;
 use crate::text::abbreviate;
 
 /// Query for the channels with a prefix, which is its payload. The payload of a response is a [`ChannelWrite`].
@@ -34,7 +34,11 @@ const CONFIRM_TIMEOUT: Duration = Duration::from_secs(5);
 const CONFIRM_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Returns the responses to one of the queries above, or `None` for another query.
-pub(super) fn answer(handle: &Handle, query: &Query) -> Option<Result<Boxed<Record>, String>> {
+pub(super) fn answer(
+    handle: &Handle,
+    tags: &OwnTags,
+    query: &Query,
+) -> Option<Result<Boxed<Record>, String>> {
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     let written = match &*query.name {
         LIST => return Some(Ok(list(handle.clone(), text(&query.payload)))),
@@ -46,9 +50,9 @@ pub(super) fn answer(handle: &Handle, query: &Query) -> Option<Result<Boxed<Reco
         }
         SET => {
             let (channel, value) = split_write(&query.payload);
-            write_channel(handle, &channel, Some(value))
+            tags.write_channel(handle, &channel, Some(value))
         }
-        REMOVE => write_channel(handle, &text(&query.payload), None),
+        REMOVE => tags.write_channel(handle, &text(&query.payload), None),
         _ => return None,
     };
     Some(written.map(|()| confirmation(handle.clone())))

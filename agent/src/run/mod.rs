@@ -100,7 +100,7 @@ pub(crate) fn run_with<B>(
 
     let restored = node.node().channels("").map(|channel| channel.name.into()).collect();
     let (handle, events) = spawn(&settings, node, sockets)?;
-    let parts = Parts::new(settings, output, handle, clock);
+    let parts = Parts::new(settings, output, handle, &overrides, clock);
     let Parts { settings, output, handle, services, feed, serf_events, troubles, .. } = &parts;
     troubles.report(TroubleKind::Reload, "", has_refused_reload.then(String::new));
     let mut running = parts.start_reports(&signals, recording)?;
@@ -172,10 +172,10 @@ struct Parts {
 }
 
 impl Parts {
-    fn new(settings: Settings, output: Output, handle: Handle, clock: Clock) -> Self {
+    fn new(settings: Settings, output: Output, handle: Handle, overrides: &Overrides, clock: Clock) -> Self {
         let feed = Feed::default();
         Self {
-            services: Services::new(handle.clone(), clock),
+            services: Services::new(handle.clone(), overrides.tags.clone(), clock),
             seed_commands: CommandRuns::default(),
             serf_events: serf_events::start(&feed, clock),
             troubles: Troubles::new(handle.clone()),

@@ -18,7 +18,6 @@ use crate::handlers::Handlers;
 use crate::json;
 use crate::overrides::Overrides;
 use crate::problem::{Problem, warn};
-use crate::registers;
 use crate::reports::output::Output;
 use crate::rpc;
 use crate::run::start::{apply_bans, name_and_bind, validate};
@@ -123,8 +122,7 @@ impl Reloader {
         let mut changed =
             describe_changes(&self.current, &settings, |setting| setting.change == Change::Reload);
         let tokens = settings.rpc_auth_file.as_deref().map(rpc::read_tokens).transpose()?;
-        let Applied { keys_changed, is_same_identity } =
-            apply(&self.handle, &self.overrides, &self.current, &settings)?;
+        let Applied { keys_changed, is_same_identity } = apply(&self.handle, &self.overrides, &settings)?;
         if keys_changed && !changed.iter().any(|key| key.starts_with("key_file") || key.starts_with("secret"))
         {
             changed.push("the keys in their files".into());
@@ -187,7 +185,6 @@ pub(crate) struct Applied {
 pub(crate) fn apply(
     handle: &impl NodeAccess,
     overrides: &Overrides,
-    current: &Settings,
     settings: &Settings,
 ) -> Result<Applied, Problem> {
     let keyring = reloaded_keyring(handle, settings)?;
@@ -195,12 +192,10 @@ pub(crate) fn apply(
     warn_of_exclusion(handle, &keyring);
     let issued = |keyring: &Keyring| keyring.identity().map(Identity::issued);
     let is_same_identity = issued(&keyring) == handle.with_node(|node| issued(node.keyring()));
-    handle.with(|node, now| {
-        registers::change(node, now, &current.all_registers(), &settings.all_registers())
-            .map_err(Problem::usage)?;
-        node.reconfigure(now, settings.protocol.clone()).map_err(|error| Problem::usage(error.to_string()))
-    })?;
-    overrides.tags.apply(settings.all_registers());
+    // The last step that can fail: the parameters were validated when the settings were loaded.
+    overrides.tags.reload(handle, settings.tags()).map_err(Problem::usage)?;
+    let reconfigured = handle.with(|node, now| node.reconfigure(now, settings.protocol.clone()));
+    reconfigured.map_err(|error| Problem::usage(error.to_string()))?;
     let keys_changed = overrides.keys.reload(handle, keyring);
     apply_bans(handle, &bans);
     Ok(Applied { keys_changed, is_same_identity })

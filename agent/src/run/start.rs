@@ -27,7 +27,7 @@ use crate::earlier::rename_snapshot;
 use crate::endpoint::{Endpoint, Host, is_unix, listen, selector_of};
 use crate::files::{make_folder, record_error};
 use crate::json::{self, seconds};
-use crate::overrides::{Overrides, TagOverrides};
+use crate::overrides::Overrides;
 use crate::ports::Port;
 use crate::problem::{Problem, warn};
 use crate::registers;
@@ -35,6 +35,7 @@ use crate::reports::messages::DISABLED;
 use crate::reports::output::Output;
 use crate::signals::Signals;
 use crate::system;
+use crate::tags::OwnTags;
 use crate::text::{Label, Line, readable, show};
 
 pub(crate) enum StartError {
@@ -126,13 +127,12 @@ fn create_node(
     mut initial: InitialState,
     bound: &Addr,
     state: Option<&mut StateFile>,
-    tags: &TagOverrides,
+    tags: &OwnTags,
     output: &Output,
 ) -> Result<(Talk, Recording), Problem> {
     // First without the state, so that wrong settings are not blamed on the file.
     let mut node = initial.node().map_err(|error| Problem::usage(error.to_string()))?;
-    let configured = settings.all_registers();
-    let wanted = tags.apply(configured.clone());
+    let wanted = tags.start(settings.tags());
     if let Some(state) = state {
         let restored = state.restore(|saved| {
             let saved =
@@ -180,7 +180,7 @@ fn create_node(
     node.report_loss();
     let (mut talk, now) = (Talk::without_messages(node), initial.now);
     if let Err(error) = registers::apply(&mut talk, now, &wanted) {
-        registers::apply(&mut talk, now, &configured).map_err(Problem::usage)?;
+        registers::apply(&mut talk, now, &settings.tags().values).map_err(Problem::usage)?;
         warn(&format!("tags that commands have set were not restored: {error}"));
     }
     // The registers of the user may leave no room for the one that messages need.

@@ -4,7 +4,7 @@ use rustix::process::Signal;
 use serde_json::json;
 
 use crate::dns::Dns;
-use crate::process::{Swim, free_addr};
+use crate::process::{Swim, eventually, free_addr};
 use crate::scratch::Scratch;
 
 fn start(scratch: &Scratch, content: &str) -> Swim {
@@ -235,4 +235,66 @@ fn a_refused_reload_is_a_trouble_until_one_succeeds_and_the_node_runs_on() {
     assert!(report["answered"] == 1 && !report.to_string().contains("secret"), "{report}");
     scratch.reload(&mut alice, &valid);
     check().success();
+}
+
+fn tags(node: &Swim) -> serde_json::Value {
+    node.command("members --json").success().json()["members"][0]["tags"].clone()
+}
+
+#[test]
+fn a_tag_from_a_command_does_not_return_after_the_settings_have_replaced_it() {
+    let scratch = Scratch::new();
+    let with_role =
+        |role: &str| format!("{BASE}state = '{}'\nset = {{ role = '{role}' }}", scratch.path("state"));
+    let mut alice = start(&scratch, &with_role("web"));
+    alice.output("set role=canary drain=yes");
+    for role in ["db", "web"] {
+        scratch.reload(&mut alice, &with_role(role));
+    }
+    alice.crash();
+    assert_eq!(tags(&start(&scratch, &with_role("web"))), json!({"drain": "yes", "role": "web"}));
+}
+
+#[test]
+fn a_restart_keeps_the_value_of_a_channel_that_was_written_over_its_tag() {
+    let scratch = Scratch::new();
+    let settings = format!("{BASE}state = '{}'", scratch.path("state"));
+    let alice = start(&scratch, &settings);
+    for command in [
+        "set state/mode=normal state/gone=1",
+        "state set mode read-only",
+        "state remove gone",
+        "state set flag on",
+    ] {
+        alice.output(command);
+    }
+    alice.leave().success();
+    let alice = start(&scratch, &settings);
+    assert_eq!(["mode", "flag"].map(|name| alice.output(&format!("state get {name}"))), ["read-only", "on"]);
+    assert_eq!(tags(&alice), json!({"state/mode": "read-only"}));
+}
+
+#[test]
+fn a_tag_can_replace_the_check_of_a_service_and_a_removed_check_leaves_no_tag() {
+    let scratch = Scratch::new();
+    let base = format!("{BASE}state = '{}'\n", scratch.path("state"));
+    let checked = |name: &str| format!("[[service]]\nname = '{name}'\nport = 80\ncheck = 'true'\n");
+    let mut alice = start(&scratch, &base);
+    alice.output("set service/db=5432");
+    scratch.reload(&mut alice, &format!("{base}{}{}", checked("web"), checked("db")));
+    assert!(eventually(|| tags(&alice) == json!({"service/db": "80", "service/web": "80"})));
+    let replaced = format!("{base}set = {{ 'service/web' = '80' }}");
+    scratch.reload(&mut alice, &replaced);
+    assert_eq!(tags(&alice), json!({"service/web": "80"}));
+    alice.crash();
+    assert_eq!(tags(&start(&scratch, &replaced)), json!({"service/web": "80"}));
+}
+
+#[test]
+fn a_reload_with_too_many_tags_changes_none() {
+    let scratch = Scratch::new();
+    let mut alice = start(&scratch, &format!("{BASE}set = {{ role = 'web' }}"));
+    let many: Vec<_> = (0..64).map(|number| format!("tag{number} = 'x'")).collect();
+    let reported = scratch.reload(&mut alice, &format!("{BASE}set = {{ {} }}", many.join(", ")));
+    assert_eq!((&reported["event"], tags(&alice)), (&json!("reload_refused"), json!({"role": "web"})));
 }
