@@ -145,6 +145,10 @@ impl Reloader {
         if !is_same_identity && !needs_restart.contains(&"identity") {
             needs_restart.push("identity");
         }
+        if settings.identity_required && self.handle.with_node(|node| node.keyring().identity().is_none()) {
+            changed.retain(|change| !change.starts_with("identity_required"));
+            needs_restart.push("identity_required");
+        }
         self.current = settings;
         self.shown.change(&self.started, &self.current);
         Ok(ReloadOutcome { changed, needs_restart })
@@ -187,11 +191,9 @@ pub(crate) fn apply(
     overrides: &Overrides,
     settings: &Settings,
 ) -> Result<Applied, Problem> {
-    let keyring = reloaded_keyring(handle, settings)?;
+    let (keyring, is_same_identity) = reloaded_keyring(handle, settings)?;
     let bans = read_bans(&settings.bans)?;
     warn_of_exclusion(handle, &keyring);
-    let issued = |keyring: &Keyring| keyring.identity().map(Identity::issued);
-    let is_same_identity = issued(&keyring) == handle.with_node(|node| issued(node.keyring()));
     // The last step that can fail: the parameters were validated when the settings were loaded.
     overrides.tags.reload(handle, settings.tags()).map_err(Problem::usage)?;
     let reconfigured = handle.with(|node, now| node.reconfigure(now, settings.protocol.clone()));
@@ -201,13 +203,19 @@ pub(crate) fn apply(
     Ok(Applied { keys_changed, is_same_identity })
 }
 
-/// Leaves out the identity if the node has started without one, because it cannot get one while it runs.
-fn reloaded_keyring(handle: &impl NodeAccess, settings: &Settings) -> Result<Keyring, Problem> {
-    let keyring = keyring(settings, handle.now())?;
+/// Returns the keyring of the settings, and whether they have the identity of the node. That cannot change while it runs.
+fn reloaded_keyring(handle: &impl NodeAccess, settings: &Settings) -> Result<(Keyring, bool), Problem> {
+    let mut keyring = keyring(settings, handle.now())?;
     let mut identified = keyring.clone();
     identify(settings, &mut identified)?;
-    let has_identity = handle.with_node(|node| node.keyring().identity().is_some());
-    Ok(if has_identity { identified } else { keyring })
+    // A new `identity` is reported like any setting that needs a restart.
+    let Some(own) = handle.with_node(|node| node.keyring().identity().cloned()) else {
+        return Ok((keyring, true));
+    };
+    let is_same_identity = identified.identity().map(Identity::issued) == Some(own.issued());
+    // Also if the settings have no identity: the node would otherwise keep its requirement. Fails without a key.
+    let _plain = keyring.set_identity(own, settings.identity_required);
+    Ok((keyring, is_same_identity))
 }
 
 /// Names the members that a new `identity_required` excludes. They would otherwise fail without an explanation.

@@ -212,6 +212,25 @@ fn a_reload_can_require_identities_but_not_change_the_nodes_own() {
     assert_eq!(reloaded["needs_restart"][0], "identity");
 }
 
+#[test]
+fn a_reload_that_removes_the_identity_ends_the_requirement_and_one_that_adds_it_does_not_begin_it() {
+    let operator = Operator::new();
+    let (own, key) = (operator.identity("db-1", "db-1.id"), operator.scratch.path("cluster.key"));
+    let without = format!("name = 'db-1'\nbind = '127.0.0.1:0'\nkey_file = {key:?}\n");
+    let with = format!("{without}identity = {own:?}\nidentity_required = true");
+    let mut node = operator.scratch.start(&with);
+    node.place();
+    let reloaded = operator.scratch.reload(&mut node, &without);
+    assert_eq!(reloaded["needs_restart"], serde_json::json!(["identity"]));
+    assert_eq!(node.command("members --json").json()["members"][0]["identity"], "optional");
+
+    let mut node = operator.scratch.start(&without);
+    node.place();
+    let reloaded = operator.scratch.reload(&mut node, &with);
+    assert_eq!(reloaded["changed"], serde_json::json!([]));
+    assert_eq!(reloaded["needs_restart"], serde_json::json!(["identity", "identity_required"]));
+}
+
 const NAMES: [&str; 5] = ["db-1", "db-2", "db-3", "db-4", "db-5"];
 
 #[test]
