@@ -6,10 +6,9 @@ use std::time::Duration;
 use serde_json::json;
 use serf_rpc::LogLevel;
 use smol::future::block_on;
-use swim_core::{Addr, Ban, Event, Fact, JoinFailure, Mode, Name, Node, ZONE, read_zone};
+use swim_core::{Addr, Event, Fact, JoinFailure, Mode, Name, Node, ZONE, read_zone};
 
 use crate::adapter::{Events, Handle, has_route, own_name};
-use crate::clock::{self, Skew, show_date, skew};
 use crate::config::{Settings, describe, word};
 use crate::json;
 use crate::losses::Loss;
@@ -19,6 +18,7 @@ use crate::reports::members::MemberReports;
 use crate::reports::output::{FirstLine, Output};
 use crate::reports::{Feed, Report};
 use crate::run::hidden::HiddenLines;
+use crate::run::start::explain_ban;
 use crate::text::{self, Label, Line, printable, readable};
 use crate::trouble::{TroubleKind, Troubles};
 
@@ -259,23 +259,7 @@ impl<'a> Session<'a> {
         self.output.print_last(&line, object)?;
         let name = text::show(&self.name);
         match &self.eviction {
-            Some(Eviction::Banned) => {
-                let signed_at = self.handle.with_node(|node| {
-                    let mut bans = node.keyring().bans().map(|(ban, _)| ban);
-                    bans.find(|ban| *ban.name() == self.name).map(Ban::at)
-                });
-                let is_future = |at: &u64| matches!(skew(*at, clock::now()), Some(Skew::Ahead(_)));
-                let condition = signed_at.filter(is_future).map_or_else(String::new, |at| {
-                    let at = show_date(at);
-                    format!(
-                        " signed after {at}, because the operator's clock was ahead when it signed the ban"
-                    )
-                });
-                Err(Problem::failed(format!(
-                    "an operator has banned {name}. To return, it needs a new identity{condition}, see \
-                     `swim keygen --member`"
-                )))
-            }
+            Some(Eviction::Banned) => Err(self.handle.with_node(explain_ban)),
             Some(Eviction::NameConflict(addr)) => Err(Problem::failed(format!(
                 "the node at {addr} already has the name {name}: give this node another name"
             ))),

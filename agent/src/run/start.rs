@@ -10,7 +10,9 @@ use adapter_std::{BindError, Sockets, epoch_now};
 use dns_lookup::get_hostname;
 use serde_json::json;
 use smol::net::TcpListener;
-use swim_core::{Addr, Ban, BanOutcome, ClusterId, Instant, Keyring, Local, Name, Record, Snapshot};
+use swim_core::{
+    Addr, Ban, BanOutcome, ClusterId, Fact, Instant, Keyring, Local, Name, Node, Record, Snapshot,
+};
 use swim_driver::internal::{
     LookupError, Lookups, StateFile, SystemRoutes, address_from_state, can_reach, guess_address,
     host_addresses, ipv4_fallback, list_addresses, may_become_interface, select_address,
@@ -19,6 +21,7 @@ use swim_talk::{Talk, TalkConfigError};
 use swim_trace::{InitialState, RecordError, Recording, record};
 
 use crate::adapter::NodeAccess;
+use crate::clock::{self, Skew, show_date, skew};
 use crate::config::{Settings, check, identify, keyring, missing, unreachable};
 use crate::credentials::random;
 use crate::discovery::{Backoff, LookupFailure, Target, print_lookup_failures, seeds};
@@ -151,6 +154,9 @@ fn create_node(
             Ok((attempt.node().map_err(|error| error.to_string())?, attempt))
         })?;
         (node, initial) = restored.unwrap_or((node, initial));
+        if let Some(Fact::Banned { .. }) = node.ended_by() {
+            return Err(explain_ban(&node));
+        }
         if let Some(saved) = &initial.snapshot {
             if let Some(snapshot) = registers::without_superseded_tags(saved, &node, &wanted) {
                 initial.snapshot = Some(snapshot);
@@ -213,6 +219,21 @@ pub(crate) fn apply_bans(handle: &impl NodeAccess, bans: &[Ban]) {
             ));
         }
     }
+}
+
+/// Returns the error with which a banned node exits.
+pub(super) fn explain_ban(node: &Node) -> Problem {
+    let own = node.local().name();
+    let signed_at = node.keyring().bans().find(|(ban, _)| ban.name() == own).map(|(ban, _)| ban.at());
+    let is_future = |at: &u64| matches!(skew(*at, clock::now()), Some(Skew::Ahead(_)));
+    let condition = signed_at.filter(is_future).map_or_else(String::new, |at| {
+        let at = show_date(at);
+        format!(" signed after {at}, because the operator's clock was ahead when it signed the ban")
+    });
+    Problem::failed(format!(
+        "an operator has banned {}. To return, it needs a new identity{condition}, see `swim keygen --member`",
+        show(own)
+    ))
 }
 
 struct AddressResolver<'a> {

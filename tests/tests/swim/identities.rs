@@ -408,3 +408,23 @@ fn a_ban_survives_a_restart_of_all_members_without_a_state() {
     let mut stolen = operator.start_as("db-3", &identity("db-3"), &format!("--join {}", one.addr()));
     stolen.wait_for("join_failed", |_| true);
 }
+
+#[test]
+fn a_banned_node_with_a_state_exits_until_it_has_a_new_identity_which_the_old_ban_does_not_revoke() {
+    let operator = Operator::new();
+    let mut one = operator.start("db-1", "");
+    let more = format!("--join {} --state {}", one.addr(), operator.scratch.path("state"));
+    let mut stolen = operator.start("db-3", &more);
+    one.wait_for_member("joined", "db-3");
+    stolen.wait_for_member("joined", "db-1");
+    operator.ban("db-3", &one);
+    stolen.end().refused(1);
+    let again = operator.start_as("db-3", &operator.scratch.path("db-3.id"), &more).end();
+    assert!(again.refused(1).contains("an operator has banned db-3"), "{}", again.stderr);
+
+    one.wait_for_member("failed", "db-3");
+    let _rebuilt = operator.start_as("db-3", &operator.identity("db-3", "new.id"), &more);
+    one.wait_for_next("joined", "db-3");
+    let repeated = one.command(&format!("ban {}", operator.scratch.path("ban")));
+    assert!(repeated.refused(1).contains("does not apply to the identity of db-3"), "{}", repeated.stderr);
+}
