@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 use serf_rpc::Status;
-use swim_core::{Epoch, Fact, Instant, Member, Name, Node, Peer, State, ZONE};
+use swim_core::{Epoch, Fact, Incarnation, Instant, Member, Name, Node, Peer, State, ZONE};
 
 use crate::registers::{MAINTENANCE, Maintenance, VERSION, is_tag};
 use crate::sync::Mutex;
@@ -93,13 +93,26 @@ impl Inherited {
 
 #[derive(Default)]
 pub(crate) struct Departures {
-    /// Removed members with their epoch. After a restart, a member has a later epoch and is listed again.
-    removed: Mutex<BTreeMap<Name, (Epoch, Removal)>>,
+    removed: Mutex<BTreeMap<Name, Removed>>,
     /// Failures that peers have reported, with the time of the report.
     inherited: Mutex<BTreeMap<Name, (Inherited, Instant)>>,
     /// Members of the node's table whose failure is [confirmed](Verdict::Confirmed), with the time of that failure.
     confirmed: Mutex<BTreeMap<Name, Instant>>,
     changes: AtomicU64,
+}
+
+/// An operator's removal of a member.
+struct Removed {
+    epoch: Epoch,
+    incarnation: Incarnation,
+    removal: Removal,
+}
+
+impl Removed {
+    /// Returns the removal, unless the member has restarted or refuted its failure since.
+    fn of(&self, member: &Peer) -> Option<Removal> {
+        (member.epoch == self.epoch && member.incarnation <= self.incarnation).then_some(self.removal)
+    }
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -134,15 +147,14 @@ impl Departures {
         let mut all = self.removed.lock();
         // Bounded by the number of members that the node remembers.
         all.retain(|name, _| node.member(name.as_str()).is_some());
-        all.insert(peer.name.clone(), (peer.epoch, removal));
+        all.insert(peer.name.clone(), Removed { epoch: peer.epoch, incarnation: peer.incarnation, removal });
         self.changes.fetch_add(1, Ordering::Relaxed);
         is_gone.then(|| removal.fact(peer))
     }
 
     /// Returns the event that follows the failure of a member that was removed before it was declared dead.
     pub(crate) fn on_failed(&self, member: &Peer) -> Option<Fact> {
-        let all = self.removed.lock();
-        let (_, removal) = all.get(&member.name).filter(|(epoch, _)| *epoch == member.epoch)?;
+        let removal = self.removed.lock().get(&member.name)?.of(member)?;
         Some(removal.fact(member.clone()))
     }
 
@@ -158,13 +170,11 @@ impl Departures {
 
     /// Returns the status to list for a dead or left member, or `None` if it was pruned.
     pub(crate) fn status_of(&self, member: &Peer) -> Option<Status> {
-        let all = self.removed.lock();
-        match all.get(&member.name) {
-            Some((epoch, removal)) if *epoch == member.epoch => {
-                (*removal == Removal::Left).then_some(Status::Left)
-            }
-            _ if member.state == State::Left => Some(Status::Left),
-            _ => Some(Status::Failed),
+        match self.removed.lock().get(&member.name).and_then(|removed| removed.of(member)) {
+            Some(Removal::Pruned) => None,
+            Some(Removal::Left) => Some(Status::Left),
+            None if member.state == State::Left => Some(Status::Left),
+            None => Some(Status::Failed),
         }
     }
 

@@ -321,7 +321,7 @@ pub(super) fn force_leave(args: &ForceLeaveArgs) -> Result<(), Problem> {
             Some(text)
         }
         Some(member) if member.status == Status::Alive => Some(format!(
-            "{name} is alive, and remains a member while it runs. If it fails, it counts as left"
+            "{name} is alive, and remains a member while it runs. If it fails, it counts as left, unless it has refuted a suspicion by then"
         )),
         Some(_) => None,
     };

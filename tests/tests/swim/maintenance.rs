@@ -1,5 +1,7 @@
 //! `swim maintenance`: hosts that may fail without an alert.
 
+use rustix::process::Signal;
+
 use crate::http::{site, troubles};
 use crate::process::{Swim, eventually};
 use crate::scratch::Scratch;
@@ -121,4 +123,20 @@ fn an_invalid_maintenance_is_refused_with_advice() {
         assert_eq!((ended.code(), ended.stderr.lines().count()), (Some(2), 1), "{}", ended.stderr);
         assert!(ended.stderr.contains(why), "{}", ended.stderr);
     }
+}
+
+#[test]
+fn a_paused_member_that_was_removed_and_has_resumed_alerts_at_its_next_failure() {
+    let [mut alice, bob] = Swim::cluster([("alice", "--plain --http 0"), ("bob", "--plain")]);
+    let addr = site(&mut alice);
+    bob.signal(Signal::STOP);
+    alice.wait_for_next("failed", "bob");
+    alice.output("force-leave bob");
+    assert!(eventually(|| alice.output("members --name bob").contains("left")));
+    bob.signal(Signal::CONT);
+    alice.wait_for_next("joined", "bob");
+    bob.crash();
+    alice.wait_for_next("failed", "bob");
+    assert!(troubles(addr).contains(&"failed bob".into()));
+    alice.command("check").refused(1);
 }
