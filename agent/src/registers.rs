@@ -168,6 +168,19 @@ pub(crate) fn in_maintenance(node: &Node) -> BTreeSet<String> {
     names
 }
 
+/// Ends the maintenance that this node has begun for a failed member. Values without a date are the user's, and stay.
+pub(crate) fn end_maintenance_of<M>(node: &mut M, now: Instant, member: &Name)
+where
+    M: Membership + SetRegisters,
+{
+    let key = maintenance_of(member.as_str());
+    let value = node.node().local().register(&key).and_then(|value| str::from_utf8(value).ok());
+    if value.and_then(Maintenance::read).is_some() {
+        // Fails only if the node is leaving.
+        let _removed = node.remove(now, &key);
+    }
+}
+
 /// A service as its member publishes it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ServiceStatus {

@@ -4,7 +4,7 @@ use swim_core::{Entry, Event, Fact, Node, Roster};
 
 use crate::adapter::NodeAccess;
 use crate::departures::Departures;
-use crate::registers::visible_fact;
+use crate::registers::{end_maintenance_of, visible_fact};
 use crate::reports::Membership;
 
 #[derive(Default)]
@@ -15,6 +15,8 @@ pub(crate) struct MemberReports {
 
 impl MemberReports {
     /// Returns the report about an event, and then those that follow from it. Returns none if users do not see it.
+    ///
+    /// Also ends the maintenance that this node has begun for a member that rejoins.
     pub(crate) fn handle_event(
         &mut self,
         handle: &impl NodeAccess,
@@ -26,6 +28,12 @@ impl MemberReports {
         if self.roster.fold(event).is_err() {
             // Events were lost.
             self.roster = handle.with_node(Roster::of);
+            for member in self.roster.members() {
+                handle.with(|node, now| end_maintenance_of(node, now, &member.peer.name));
+            }
+        }
+        if let Fact::Joined { member } = &event.fact {
+            handle.with(|node, now| end_maintenance_of(node, now, &member.name));
         }
         let Some(fact) = visible_fact(&event.fact, before.as_ref()) else { return Vec::new() };
         // A member that has just been removed is reported with its last registers.

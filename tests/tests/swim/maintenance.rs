@@ -140,3 +140,18 @@ fn a_paused_member_that_was_removed_and_has_resumed_alerts_at_its_next_failure()
     assert!(troubles(addr).contains(&"failed bob".into()));
     alice.command("check").refused(1);
 }
+
+#[test]
+fn the_maintenance_of_a_failed_host_ends_when_it_rejoins() {
+    let [mut alice, bob] = Swim::cluster([("alice", "--plain --http 0"), ("bob", "--plain")]);
+    let addr = site(&mut alice);
+    bob.crash();
+    alice.wait_for_next("failed", "bob");
+    alice.output("maintenance 2h --member bob");
+    let bob = Swim::node("bob", &format!("--plain --join {}", alice.addr()));
+    alice.wait_for_next("joined", "bob");
+    bob.crash();
+    alice.wait_for_next("failed", "bob");
+    assert!(troubles(addr).contains(&"failed bob".into()));
+    assert_eq!(alice.output("maintenance"), "no member is in maintenance");
+}
