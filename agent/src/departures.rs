@@ -5,13 +5,13 @@
 //! would end the alert about a failed host.
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use serde_json::{Value, json};
 use serf_rpc::Status;
-use swim_core::{Epoch, Fact, Incarnation, Instant, Member, Name, Node, Peer, State, ZONE};
+use swim_core::{Entry, Epoch, Fact, Incarnation, Instant, Member, Name, Node, Peer, State, ZONE};
 
 use crate::registers::{MAINTENANCE, Maintenance, VERSION, is_tag};
 use crate::sync::Mutex;
@@ -20,6 +20,9 @@ use crate::sync::Mutex;
 const INHERITED_MAX: usize = 256;
 /// Maximum size of the registers of all those members together, in bytes. The latest failures keep theirs.
 const REGISTER_BYTES_MAX: usize = 128 << 10;
+
+/// Address of members on a Unix socket, which Serf does not support.
+pub(crate) const UNIX_SOCKET: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
 
 /// A member that has failed, and was neither removed nor banned.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -234,6 +237,21 @@ impl Departures {
             failure,
             registers: registers.clone(),
         })
+    }
+
+    /// Returns a member whose failure only peers have seen. Its epoch and incarnation are unknown.
+    pub(crate) fn inherited_entry(&self, name: &Name) -> Option<Entry> {
+        let all = self.inherited.lock();
+        let (Inherited { failure, registers }, _) = all.get(name)?;
+        let peer = Peer {
+            name: name.clone(),
+            addr: failure.addr.unwrap_or(UNIX_SOCKET).into(),
+            epoch: Epoch::default(),
+            incarnation: Incarnation::default(),
+            state: State::Dead,
+        };
+        let registers = registers.iter().map(|(key, value)| (key.as_str().into(), value.as_bytes().into()));
+        Some(Entry { peer, registers: registers.collect() })
     }
 
     fn read_inherited<T>(

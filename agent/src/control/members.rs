@@ -1,14 +1,13 @@
 //! Members in the form of Serf's RPC protocol, and filters for them.
 
 use std::collections::BTreeMap;
-use std::net::{Ipv4Addr, SocketAddr};
 
 use regex_lite::{Regex, RegexBuilder};
 use serde_json::{Value, json};
 use serf_rpc::{Member, MembersFiltered, Status};
 use swim_core::{Addr, IDENTITY, Instant, Node, State, ZONE, read_zone};
 
-use crate::departures::{Departures, Inherited, Verdict};
+use crate::departures::{Departures, Inherited, UNIX_SOCKET, Verdict};
 use crate::registers::{VERSION, is_tag};
 use crate::text::printable;
 
@@ -58,9 +57,6 @@ pub(crate) fn all(node: &Node, departures: &Departures, now: Instant) -> Vec<Mem
         });
     listed.chain(inherited).collect()
 }
-
-/// Address of members on a Unix socket, which Serf does not support.
-const UNIX_SOCKET: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
 
 pub(super) fn to_member<'a>(
     name: &str,

@@ -37,7 +37,13 @@ impl MemberReports {
         }
         let Some(fact) = visible_fact(&event.fact, before.as_ref()) else { return Vec::new() };
         // A member that has just been removed is reported with its last registers.
-        let member = of_roster(&self.roster).or(before);
+        let mut member = of_roster(&self.roster).or(before);
+        // An unknown member gets no handler: each new node learns of all earlier bans.
+        if let (Fact::Banned { member: name }, None) = (&fact, &member) {
+            member = handle
+                .with_node(|node| entry(node, name.as_str()))
+                .or_else(|| departures.inherited_entry(name));
+        }
         let mut reports = vec![Membership { fact, member: member.clone() }];
         // An operator may have removed the member before it was declared dead.
         if let Fact::Failed { member: failed, .. } = &event.fact {

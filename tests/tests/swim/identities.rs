@@ -5,6 +5,7 @@ use std::os::unix::fs::PermissionsExt;
 
 use serde_json::Value;
 
+use crate::handlers::{lines_until, pipe};
 use crate::http::{get, object, site, troubles};
 use crate::process::{Swim, eventually};
 use crate::scratch::Scratch;
@@ -427,4 +428,19 @@ fn a_banned_node_with_a_state_exits_until_it_has_a_new_identity_which_the_old_ba
     one.wait_for_next("joined", "db-3");
     let repeated = one.command(&format!("ban {}", operator.scratch.path("ban")));
     assert!(repeated.refused(1).contains("does not apply to the identity of db-3"), "{}", repeated.stderr);
+}
+
+#[test]
+fn the_ban_of_a_failed_member_runs_a_handler_and_that_of_an_unknown_one_does_not() {
+    let operator = Operator::new();
+    let (pipe, lines) = pipe(&operator.scratch);
+    let options = operator.options(&operator.identity("db-1", "db-1.id"));
+    let mut one = Swim::node_with("db-1", &options, &["--on", &format!("member-banned=cat > {pipe}")]);
+    let stolen = operator.start("db-3", &format!("--set role=db --join {}", one.addr()));
+    one.wait_for("updated", |event| event["key"] == "role");
+    stolen.crash();
+    one.wait_for_member("failed", "db-3");
+    one.output(&format!("ban {}", operator.sign_ban("db-9", "unknown.ban")));
+    operator.ban("db-3", &one);
+    assert_eq!(lines_until(&lines, "db-3\t127.0.0.1\tdb\trole=db").len(), 1);
 }
