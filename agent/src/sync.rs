@@ -45,6 +45,8 @@ pub(crate) struct Queue<T> {
 struct QueueState<T> {
     items: Latest<Arc<T>>,
     missed: u64,
+    /// Number of items that later ones have replaced so far.
+    replaced: usize,
     is_closed: bool,
 }
 
@@ -70,7 +72,7 @@ impl<T: Item> Hub<T> {
         loss: Option<Loss>,
         is_wanted: impl Fn(&T) -> bool + Send + Sync + 'static,
     ) -> Arc<Queue<T>> {
-        let state = QueueState { items: Latest::new(waiting_max), missed: 0, is_closed: false };
+        let state = QueueState { items: Latest::new(waiting_max), missed: 0, replaced: 0, is_closed: false };
         let (is_wanted, state) = (Box::new(is_wanted), Mutex::new(state));
         let queue = Arc::new(Queue { is_wanted, loss, state, wake: channel::bounded(1) });
         self.0.lock().push(Arc::downgrade(&queue));
@@ -141,6 +143,11 @@ impl<T: Item> Queue<T> {
         call(&mut self.state.lock().items.all)
     }
 
+    /// Returns the number of items that later ones have replaced while they were queued.
+    pub(crate) fn replaced(&self) -> usize {
+        self.state.lock().replaced
+    }
+
     /// Returns the items as a stream.
     pub(crate) fn into_stream(self: Arc<Self>) -> impl Stream<Item = Received<T>> {
         stream::unfold(self, |queue| async { Some((queue.next().await?, queue)) })
@@ -149,7 +156,9 @@ impl<T: Item> Queue<T> {
     pub(crate) fn push(&self, item: &Arc<T>) {
         if (self.is_wanted)(item) {
             self.change(|state| {
+                let waiting = state.items.all.len();
                 state.items.all.retain(|older| !item.replaces(older));
+                state.replaced += waiting - state.items.all.len();
                 let dropped = u64::from(state.items.push(Arc::clone(item)));
                 state.missed += dropped;
                 if let Some(loss) = self.loss {
@@ -229,5 +238,6 @@ mod tests {
         hub.miss(7);
         hub.end();
         assert_eq!(rest(&queue), [Received::Missed(7), item("restart", 1), item("deploy", 5)]);
+        assert_eq!(queue.replaced(), 2);
     }
 }

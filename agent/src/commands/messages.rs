@@ -77,7 +77,7 @@ pub(crate) struct EventArgs {
     name: String,
     #[command(flatten)]
     payload: Payload,
-    /// Deliver earlier events with this name, too, even if this one follows immediately
+    /// Deliver each event with this name; otherwise a later one replaces one that still waits for a handler
     #[arg(long)]
     no_coalesce: bool,
     #[command(flatten)]

@@ -191,6 +191,11 @@ impl Handlers {
         self.0.queues.lock().iter().map(|queue| queue.with_waiting(|events| events.len())).sum()
     }
 
+    /// Returns the number of events that a later one has replaced while they waited.
+    pub(crate) fn replaced(&self) -> usize {
+        self.0.queues.lock().iter().map(|queue| queue.replaced()).sum()
+    }
+
     fn handle_events(&self, events: &Queue<SerfEvent>) {
         while let Some(received) = block_on(events.next()) {
             // Losses are counted and logged where they occur.

@@ -235,6 +235,13 @@ impl Site {
             "Events that wait for a running handler",
             self.handlers.backlog(),
         );
+        // Not an outcome of `swim_handler_runs_total`, for which released alert rules would fire.
+        metrics.one(
+            "swim_handler_events_replaced_total",
+            MetricKind::Counter,
+            "Events that a later one with the same subject replaced while they waited for a handler",
+            self.handlers.replaced(),
+        );
         // The format has no escapes for these characters, so a label contains a backslash and their number.
         escape_controls(&metrics.into_string(), |code| format!("\\\\u{{{code:x}}}"))
     }

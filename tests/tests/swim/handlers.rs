@@ -198,3 +198,24 @@ fn the_output_of_a_handler_is_its_response_to_a_query() {
     let alice = node("query:up=echo $(cat) on $SERF_SELF_NAME");
     assert_eq!(alice.output("query up $(id) --timeout 1min"), "alice: $(id) on alice");
 }
+
+#[test]
+fn an_event_that_is_replaced_behind_a_slow_handler_is_counted_and_one_without_coalescing_runs() {
+    let scratch = Scratch::new();
+    let (pipe, lines) = pipe(&scratch);
+    let (gate, mut opened) = open_pipe(&scratch, "gate");
+    let on = [format!("user:slow=read word < {gate}"), format!("user:deploy=cat > {pipe}")];
+    let mut alice = Swim::node_with("alice", "--plain --http 0", &["--on", &on[0], "--on", &on[1]]);
+    let addr = site(&mut alice);
+    let has_metric = |line: &str| {
+        eventually(|| get(addr, "/metrics").1.contains(&format!("swim_handler_events_{line}\n")))
+    };
+    for event in ["slow --no-coalesce", "deploy v1 --no-coalesce", "deploy v2"] {
+        alice.output(&format!("event {event}"));
+    }
+    assert!(has_metric("waiting 2") && has_metric("replaced_total 0"));
+    alice.output("event deploy v3");
+    assert!(has_metric("replaced_total 1"));
+    opened.write_all(b"done\n").expect("there is room");
+    assert_eq!(lines_until(&lines, "v3"), ["v1", "v3"]);
+}
