@@ -95,9 +95,7 @@ async fn convert(events: &Hub<SerfEvent>, reports: &Queue<Report>, clock: Clock)
         let until_due = coalescer.due().map(|due| due.saturating_sub(clock.now()));
         match tasks::within(until_due, reports.next()).await {
             None => publish(coalescer.take_due(clock.now())),
-            Some(Some(Received::Item(report))) => {
-                publish(coalescer.add(&report, clock.now()).into_iter().collect());
-            }
+            Some(Some(Received::Item(report))) => publish(coalescer.add(&report, clock.now())),
             Some(Some(Received::Missed(count))) => events.miss(count),
             Some(None) => break,
         }
@@ -151,12 +149,11 @@ impl Burst {
 }
 
 impl Coalescer {
-    /// Adds a report. Returns an event if it is published without delay.
-    pub(crate) fn add(&mut self, report: &Report, now: Duration) -> Option<SerfEvent> {
+    /// Adds a report. Returns the events that are published without delay.
+    pub(crate) fn add(&mut self, report: &Report, now: Duration) -> Vec<SerfEvent> {
         match report {
-            Report::Membership(Membership { fact: Fact::Banned { .. }, member }) => {
-                let members = vec![member.clone()?];
-                return Some(SerfEvent::Members { change: Change::Banned, members });
+            Report::Membership(Membership { fact: Fact::Banned { .. }, member: Some(member) }) => {
+                return vec![SerfEvent::Members { change: Change::Banned, members: vec![member.clone()] }];
             }
             Report::Membership(membership) => self.add_fact(membership, now),
             Report::Event(event) if event.coalesce => {
@@ -167,11 +164,16 @@ impl Coalescer {
                     self.events.push(event.clone());
                 }
             }
-            Report::Event(event) => return Some(SerfEvent::User(event.clone())),
-            Report::Query(query) => return Some(SerfEvent::Query(query.clone())),
+            Report::Event(event) => {
+                // It ends the burst, or it would overtake those events.
+                let mut due = self.take_events();
+                due.push(SerfEvent::User(event.clone()));
+                return due;
+            }
+            Report::Query(query) => return vec![SerfEvent::Query(query.clone())],
             Report::Log(_) => {}
         }
-        None
+        Vec::new()
     }
 
     fn add_fact(&mut self, Membership { fact, member }: &Membership, now: Duration) {
@@ -450,7 +452,7 @@ mod tests {
 
     /// Returns the events for reports that arrive at the same time.
     fn coalesced(coalescer: &mut Coalescer, reports: &[Report]) -> Vec<String> {
-        assert!(reports.iter().all(|report| coalescer.add(report, SECOND).is_none()));
+        assert!(reports.iter().all(|report| coalescer.add(report, SECOND).is_empty()));
         assert!(coalescer.take_due(SECOND * 2 - Duration::from_millis(1)).is_empty());
         words(&coalescer.take_due(SECOND * 2))
     }
@@ -559,6 +561,17 @@ mod tests {
         assert_eq!(published, ["deploy v2", "deploy v2b", "restart "]);
         let each = UserEvent { name: "order".into(), payload: Vec::new(), coalesce: false, time: 1 };
         let now = Coalescer::default().add(&Report::Event(each), SECOND);
-        assert_eq!(words(now.as_slice()), ["order "]);
+        assert_eq!(words(&now), ["order "]);
+    }
+
+    #[test]
+    fn an_event_without_coalescing_does_not_overtake_earlier_ones() {
+        let mut coalescer = Coalescer::default();
+        for earlier in [event("deploy", "v1", 1), event("deploy", "v2", 2)] {
+            coalescer.add(&earlier, SECOND);
+        }
+        let later = UserEvent { name: "deploy".into(), payload: "v3".into(), coalesce: false, time: 3 };
+        assert_eq!(words(&coalescer.add(&Report::Event(later), SECOND)), ["deploy v2", "deploy v3"]);
+        assert_eq!(coalescer.due(), None);
     }
 }
