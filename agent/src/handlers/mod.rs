@@ -303,16 +303,18 @@ impl Rule {
             SerfEvent::Query(query) => ("query", Some(&*query.name)),
             SerfEvent::Channel(state) => (STATE_CHANGE, Some(&*state.channel)),
             SerfEvent::Trouble { trouble, audience, .. } => {
-                let is_for_all = self.events.iter().any(|wanted| wanted == TROUBLE);
-                if is_for_all != (*audience == Audience::AllKinds) {
-                    return false;
-                }
-                (TROUBLE, Some(trouble.kind.as_str()))
+                let kind = Some((TROUBLE, trouble.kind.as_str()));
+                let is_named = self.events.iter().any(|wanted| wanted.split_once(':') == kind);
+                // The events of a named kind include those for all kinds, so a rule with both gets each once.
+                return match audience {
+                    Audience::OneKind => is_named,
+                    Audience::AllKinds => !is_named && self.events.iter().any(|wanted| wanted == TROUBLE),
+                };
             }
         };
         self.events.iter().any(|wanted| match wanted.split_once(':') {
             // `*` stands for the events of Serf, which are all that its scripts expect.
-            None if wanted == "*" => ![TROUBLE, STATE_CHANGE, Change::Banned.as_str()].contains(&kind),
+            None if wanted == "*" => ![STATE_CHANGE, Change::Banned.as_str()].contains(&kind),
             None => wanted == kind,
             Some((STATE_CHANGE, prefix)) if prefix.ends_with('/') => {
                 kind == STATE_CHANGE && name.is_some_and(|name| name.starts_with(prefix))
@@ -361,7 +363,7 @@ mod tests {
             })
         };
         assert_eq!(["*=x", "trouble:alone=x"].map(matches), [[false, false]; 2]);
-        assert_eq!(["trouble=x", "trouble,trouble:blocked=x"].map(matches), [[true, false]; 2]);
-        assert_eq!(matches("trouble:blocked=x"), [false, true]);
+        assert_eq!(["trouble=x", "trouble,trouble:lossy=x"].map(matches), [[true, false]; 2]);
+        assert_eq!(["trouble:blocked=x", "trouble,trouble:blocked=x"].map(matches), [[false, true]; 2]);
     }
 }

@@ -287,6 +287,27 @@ mod tests {
     }
 
     #[test]
+    fn a_handler_of_all_troubles_also_gets_the_advisory_ones_that_it_names() {
+        let kinds = [TroubleKind::Failed, TroubleKind::Lossy, TroubleKind::Flapping];
+        let events = TroubleEvents::default().update(
+            after(1),
+            kinds.map(|kind| Trouble::new(kind, "a")).into(),
+            |_, _| {},
+        );
+        let runs = |events_of_rule: &str| {
+            let rule: crate::config::Rule = format!("{events_of_rule}=x").parse().expect("a rule");
+            events.iter().filter(|event| rule.matches(event)).count()
+        };
+        let rules = [
+            "trouble",
+            "trouble,trouble:failed",
+            "trouble,trouble:lossy",
+            "trouble,trouble:lossy,trouble:flapping",
+        ];
+        assert_eq!(rules.map(runs), [1, 1, 2, 3]);
+    }
+
+    #[test]
     fn a_full_list_does_not_end_troubles() {
         let mut debounce = Debounce::default();
         assert_eq!(debounce.update(after(1), failed(100..100 + TROUBLES_MAX)).len(), TROUBLES_MAX);
