@@ -100,6 +100,21 @@ struct HandlerState {
     rules: Mutex<Rules>,
     queues: Mutex<Vec<Arc<Queue<SerfEvent>>>>,
     counts: [AtomicU64; Count::ALL.len()],
+    slow: Mutex<SlowCommands>,
+}
+
+/// The events that have started the commands which have been running for too long. Each queue can have one.
+#[derive(Default)]
+struct SlowCommands(Vec<&'static str>);
+
+impl SlowCommands {
+    /// Returns the cause of the trouble, which lasts until the last slow command has exited.
+    fn set(&mut self, event: &'static str, is_slow: bool) -> Option<String> {
+        self.0.retain(|other| *other != event);
+        self.0.extend(is_slow.then_some(event));
+        // The command may contain secrets, and all members can read troubles.
+        self.0.first().map(|event| format!("it was started by a {event} event"))
+    }
 }
 
 #[derive(Clone, Default)]
@@ -139,10 +154,18 @@ impl Handlers {
         events: Hub<SerfEvent>,
         clock: Clock,
     ) -> Result<Self, Problem> {
-        let (no_rules, queues, counts) = Default::default();
+        let (no_rules, queues, counts, slow) = Default::default();
         let handle = troubles.handle().clone();
-        let handlers =
-            Self(Arc::new(HandlerState { handle, events, troubles, clock, rules: no_rules, queues, counts }));
+        let handlers = Self(Arc::new(HandlerState {
+            handle,
+            events,
+            troubles,
+            clock,
+            rules: no_rules,
+            queues,
+            counts,
+            slow,
+        }));
         handlers.set(rules, timeout)?;
         process::reap_orphans();
         Ok(handlers)
@@ -211,19 +234,21 @@ impl Handlers {
     fn run(&self, command: &str, timeout: Option<Duration>, event: &SerfEvent) {
         let output_max = if matches!(event, SerfEvent::Query(_)) { RESPONSE_MAX } else { OUTPUT_MAX };
         let (input, started) = (CommandInput::of(event, &self.0.handle), self.0.clock.now());
+        let report = |is_slow: bool| {
+            let mut slow = self.0.slow.lock();
+            self.0.troubles.report(TroubleKind::Handler, "", slow.set(input.event, is_slow));
+        };
         let is_reported = Cell::new(false);
         let report_if_slow = || {
             if self.0.clock.now() - started > SLOW_AFTER && !is_reported.replace(true) {
-                // The command may contain secrets, and all members can read troubles.
-                let cause = format!("it was started by a {} event", input.event);
-                self.0.troubles.report(TroubleKind::Handler, "", Some(cause));
+                report(true);
             }
             false
         };
         let timeout = timeout.unwrap_or(Duration::MAX);
         let result = process::run(command, &input, timeout, output_max, self.0.clock, report_if_slow);
         if is_reported.get() {
-            self.0.troubles.report(TroubleKind::Handler, "", None);
+            report(false);
         }
         let took = readable(self.0.clock.now() - started);
         let failure = self.log_result(command, input.event, &took, &result);
@@ -329,6 +354,14 @@ mod tests {
     use super::*;
     use crate::reports::messages::UserEvent;
     use crate::trouble::Trouble;
+
+    #[test]
+    fn a_hung_handler_stays_a_trouble_when_a_slow_alert_has_exited() {
+        let mut slow = SlowCommands::default();
+        let hung = slow.set("user", true);
+        assert_eq!([slow.set(TROUBLE, true), slow.set(TROUBLE, false)], [hung.clone(), hung.clone()]);
+        assert!(hung.is_some() && slow.set("user", false).is_none());
+    }
 
     #[test]
     fn a_rule_matches_only_its_events() {
