@@ -6,6 +6,7 @@
 pub(crate) mod changes;
 pub(crate) mod channels;
 mod client;
+mod join;
 mod keys;
 pub(crate) mod locks;
 pub(crate) mod members;

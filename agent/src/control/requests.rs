@@ -2,30 +2,26 @@
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::net::ToSocketAddrs;
 use std::num::NonZero;
 use std::thread::available_parallelism;
 use std::time::Duration;
 
-use serf_rpc::{Coordinate, ForceLeave, Join, Query, Reply, Request, Status};
+use serf_rpc::{Coordinate, ForceLeave, Query, Reply, Request, Status};
 use smol::Timer;
-use swim_core::{Addr, Ban, BanOutcome, JoinFailure, Member, Suite};
+use swim_core::{Ban, BanOutcome, Member, Suite};
 
 use super::client::{OpenQuery, stamp};
 use super::members::{self, Filter};
 use super::view::VIEW;
-use super::{Agent, changes};
-use crate::adapter::{Handle, has_route, is_own, own_name};
+use super::{Agent, changes, join};
+use crate::adapter::{Handle, own_name};
 use crate::clock::{self, show_date};
 use crate::credentials::fingerprints;
-use crate::discovery::explain_own_addrs;
-use crate::endpoint::{Endpoint, parse_peer};
-use crate::mismatch::{Mismatch, is_serf_agent};
 use crate::registers::{Maintenance, is_maintenance};
 use crate::reports::messages::INTERNAL;
 use crate::reports::{Report, node_metrics};
 use crate::tasks;
-use crate::text::{join_failure, printable};
+use crate::text::printable;
 
 /// Names of the texts in the report that `swim debug` prints, in that order.
 pub(crate) const TEXTS: [&str; 3] = ["settings", "metrics", "log"];
@@ -37,11 +33,6 @@ pub(crate) const KEEPS_STATE: &str = "keeps_state";
 pub(crate) const MISSING_MEMBERS: &str = "missing_members";
 /// Internal queries that clients may send, too.
 const OPEN_TO_CLIENTS: [&str; 2] = ["_serf_ping", VIEW];
-/// Time until a client receives the result of a join. The node continues to try afterwards.
-const JOIN_TIMEOUT: Duration = Duration::from_secs(10);
-const JOIN_POLL_INTERVAL: Duration = Duration::from_millis(20);
-/// Number of seeds that a node contacts at the same time.
-const SEEDS_AT_ONCE: usize = 3;
 const QUERY_TIMEOUT_MIN: Duration = Duration::from_millis(500);
 const QUERY_TIMEOUT_MAX: Duration = Duration::from_secs(3_600);
 /// Interval for comparing the end of a maintenance with the date, which may be set at any time.
@@ -70,7 +61,7 @@ impl Agent {
             }
             Request::Join(join) => {
                 let replay = join.replay;
-                let joined = self.join(join).await;
+                let joined = join::join(&self.handle, join.existing).await;
                 if replay && joined.is_ok() {
                     tasks::spawn(self.messages.clone().replay()).detach();
                 }
@@ -118,66 +109,6 @@ impl Agent {
             self.handle.with_node(|node| node.local().registers().any(|(key, _)| is_maintenance(key)));
         *self.maintenance.lock() =
             has_any.then(|| tasks::spawn(remove_ended_maintenance(self.handle.clone())));
-    }
-
-    /// Returns the number of members that responded.
-    async fn join(&self, join: Join) -> Result<u32, String> {
-        let seeds = smol::unblock(move || resolve(&join.existing)).await?;
-        let (own, seeds): (Vec<_>, Vec<_>) = seeds.into_iter().partition(|seed| is_own(&self.handle, seed));
-        if seeds.is_empty() && self.handle.with_node(|node| node.members().count()) == 1 {
-            return Err(explain_own_addrs(&own));
-        }
-        let (mut joined, mut failures) = (0, Vec::new());
-        for seeds in seeds.chunks(SEEDS_AT_ONCE) {
-            let started = self.handle.now();
-            for (seed, outcome) in seeds.iter().zip(self.join_seeds(seeds).await) {
-                let why = match outcome {
-                    Some(Ok(())) => {
-                        joined += 1;
-                        continue;
-                    }
-                    Some(Err(JoinFailure::Unreachable)) if !has_route(seed) => {
-                        Mismatch::NoRoute.in_words().into_owned()
-                    }
-                    Some(Err(reason)) if !matches!(reason, JoinFailure::Refused | JoinFailure::TimedOut) => {
-                        join_failure(reason)
-                    }
-                    outcome => {
-                        if is_serf_agent(&self.handle, seed).await {
-                            Mismatch::Serf.in_words().into_owned()
-                        } else if let Some(Err(reason)) = outcome {
-                            join_failure(reason)
-                        } else {
-                            // That includes the test for an agent of Serf, which is slow with the preset `wan`.
-                            let waited = self.handle.now().since(started).as_secs();
-                            format!("no response within {waited} s; the node keeps trying")
-                        }
-                    }
-                };
-                failures.push(format!("{seed}: {why}"));
-            }
-        }
-        match joined {
-            // Hosts may share one list that contains all of them, and the other nodes may not have started yet.
-            0 if !own.is_empty() => Ok(u32::try_from(own.len()).unwrap_or(u32::MAX)),
-            0 => Err(failures.join("; ")),
-            joined => Ok(joined),
-        }
-    }
-
-    /// Returns the outcome for each seed, or `None` if it is not known in time.
-    async fn join_seeds(&self, seeds: &[Addr]) -> Vec<Option<Result<(), JoinFailure>>> {
-        self.handle.join(seeds);
-        let mut polls_left = JOIN_TIMEOUT.as_millis() / JOIN_POLL_INTERVAL.as_millis();
-        loop {
-            let outcomes: Vec<_> =
-                self.handle.with_node(|node| seeds.iter().map(|seed| node.joined_through(seed)).collect());
-            if polls_left == 0 || outcomes.iter().all(Option::is_some) {
-                return outcomes;
-            }
-            Timer::after(JOIN_POLL_INTERVAL).await;
-            polls_left -= 1;
-        }
     }
 
     /// Leaves the cluster, and delays the exit of the process until the client has its reply.
@@ -373,20 +304,4 @@ fn reject_internal(what: &str, name: &str) -> Result<(), String> {
         true => Err(format!("{what} cannot contain the '{INTERNAL}' prefix")),
         false => Ok(()),
     }
-}
-
-/// Returns an address for each member. Blocks while host names are looked up.
-fn resolve(members: &[String]) -> Result<Vec<Addr>, String> {
-    let mut found = Vec::new();
-    for member in members {
-        match parse_peer(member).map_err(|why| format!("{member}: {why}"))? {
-            Endpoint::Unix(addr) => found.push(addr),
-            Endpoint::Host(host) => {
-                let addrs = (host.name.as_str(), host.port).to_socket_addrs();
-                let mut addrs = addrs.map_err(|error| format!("{member}: {error}"))?;
-                found.extend(addrs.next().map(Addr::from));
-            }
-        }
-    }
-    if found.is_empty() { Err("no member to join was given".into()) } else { Ok(found) }
 }

@@ -667,3 +667,13 @@ fn an_answer_that_omits_a_failed_member_says_so_and_keeps_its_output_and_exit_co
     }
     assert_eq!(alice.command("reachability").lines, ["1 of 1 member responded"]);
 }
+
+#[test]
+fn a_join_succeeds_beside_a_name_that_does_not_resolve_and_names_it_otherwise() {
+    let ([alice], [mut bob]) = (Swim::cluster([("alice", "--plain")]), Swim::cluster([("bob", "--plain")]));
+    // Its lookup fails without a name server.
+    let unknown = "[fe80::1%nosuch0]:7946";
+    assert!(alice.command(&format!("join {unknown}")).refused(1).contains(unknown));
+    alice.command(&format!("join 127.0.0.1:0 {}", bob.addr())).only_line();
+    assert_eq!(alice.output(&format!("join {unknown} {}", bob.addr())), "joined through 1 of 2 members");
+}
