@@ -67,14 +67,17 @@ impl Output {
         Ok(Self { json, clock, printer, queue })
     }
 
-    /// Prints the line or the object, and waits for the write. Without a line, only JSON output has the event.
-    pub(crate) fn print(&self, line: Option<Line>, object: impl FnOnce() -> Object) -> Result<(), Problem> {
-        let text = match (self.json, line) {
-            (true, line) => format!("{}{}", priority(line.as_ref()), self.object(object())),
-            (false, Some(line)) => self.line(&line),
-            (false, None) => return Ok(()),
-        };
-        self.printer.lock().write(&text)
+    /// Returns the text of the line or of the object. Without a line, only JSON output has the event.
+    pub(crate) fn format(&self, line: Option<Line>, object: impl FnOnce() -> Object) -> Option<String> {
+        match (self.json, line) {
+            (true, line) => Some(format!("{}{}", priority(line.as_ref()), self.object(object()))),
+            (false, line) => line.map(|line| self.line(&line)),
+        }
+    }
+
+    /// Prints a [formatted](Self::format) text, and waits for the write.
+    pub(crate) fn print(&self, text: &str) -> Result<(), Problem> {
+        self.printer.lock().write(text)
     }
 
     /// Prints the last line. Queued lines of other threads are dropped.

@@ -3,6 +3,7 @@
 mod channels;
 mod hidden;
 mod last_member;
+mod lines;
 pub(crate) mod reload;
 mod session;
 pub(crate) mod start;
@@ -138,9 +139,8 @@ pub(crate) fn run_with<B>(
     tasks::spawn(system::notify_watchdog(move || !adapter::is_stalled(&watched))).detach();
     discover(settings, output, &expected_peers, troubles, &parts.seed_commands)?;
     parts.reloader(source, overrides, expected_peers, handlers, control).start(signals.reloads)?;
-    session.print_listening(first_line)?;
     tasks::spawn(status::warn_of_missing_members(handle.clone(), settings.keep_silent_instances)).detach();
-    session.run(events)
+    session.run(events, first_line)
 }
 
 /// Starts the node, and lets it follow the address of its host.

@@ -1,16 +1,19 @@
 //! Reports each event of the node: as a line of output, to subscribers, and to the list of troubles.
 
 use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::thread;
 use std::time::Duration;
 
 use serde_json::json;
 use serf_rpc::LogLevel;
-use smol::future::block_on;
+use smol::channel;
+use smol::future::{FutureExt, block_on};
 use swim_core::{Addr, Event, Fact, JoinFailure, Mode, Name, Node, ZONE, read_zone};
 
 use crate::adapter::{Events, Handle, has_route, own_name};
 use crate::config::{Settings, describe, word};
-use crate::json;
+use crate::json::{self, Object};
 use crate::losses::Loss;
 use crate::mismatch::{Counters, Mismatch, is_serf_agent};
 use crate::problem::Problem;
@@ -18,7 +21,9 @@ use crate::reports::members::MemberReports;
 use crate::reports::output::{FirstLine, Output};
 use crate::reports::{Feed, Report};
 use crate::run::hidden::HiddenLines;
+use crate::run::lines::{self, LineSender};
 use crate::run::start::explain_ban;
+use crate::tasks::thread_error;
 use crate::text::{self, Label, Line, printable, readable};
 use crate::trouble::{TroubleKind, Troubles};
 
@@ -76,8 +81,8 @@ impl<'a> Session<'a> {
         }
     }
 
-    /// Prints the first line, from which scripts read the port.
-    pub(crate) fn print_listening(&self, first: FirstLine<'_>) -> Result<(), Problem> {
+    /// Returns the first line, from which scripts read the port.
+    fn describe_listening(&self) -> (Line, Object) {
         let (addr, cluster) = (self.handle.local_addr(), &self.settings.cluster);
         let (seal, mode) = self.handle.with_node(|node| (describe(node.keyring()), node.keyring().mode()));
         let sealed = matches!(mode, Some(Mode::Strict | Mode::AcceptPlain { .. }));
@@ -94,34 +99,48 @@ impl<'a> Session<'a> {
             printable(cluster)
         );
         let line = Line::new(Label::plain("listening"), text::show(&self.name), detail);
-        let object = || {
-            json::object(json!({
-                "event": "listening",
-                "name": self.name.as_str(),
-                "addr": addr.to_string(),
-                "cluster": cluster,
-                "sealed": sealed,
-                "preset": preset,
-                "advertised": advertised.to_string(),
-            }))
-        };
-        first.print(&line, object)
+        let object = json!({
+            "event": "listening",
+            "name": self.name.as_str(),
+            "addr": addr.to_string(),
+            "cluster": cluster,
+            "sealed": sealed,
+            "preset": preset,
+            "advertised": advertised.to_string(),
+        });
+        (line, json::object(object))
     }
 
     /// Reports events until the node has ended. Fails if nothing reads the output, or if the node did not end by
     /// request.
-    pub(crate) fn run(&mut self, mut events: Events) -> Result<(), Problem> {
-        while let Some(event) = block_on(events.next()) {
-            self.handle_event(&event)?;
-        }
+    pub(crate) fn run(&mut self, mut events: Events, first: FirstLine<'_>) -> Result<(), Problem> {
+        let (line, object) = self.describe_listening();
+        let (output, handle) = (self.output.clone(), self.handle.clone());
+        let (lines, printer) = lines::queue();
+        let (is_printing, printing_ended) = channel::bounded::<Infallible>(1);
+        thread::scope(|scope| {
+            let session = &mut *self;
+            // In its own thread, because each write to the output may block.
+            let report = move || {
+                let output_closed = async || printing_ended.recv().await.ok().map(|never| match never {});
+                while let Some(event) = block_on(output_closed().or(events.next())) {
+                    session.handle_event(&event, &lines);
+                }
+            };
+            let reporter = thread::Builder::new().name("swim-events".into()).spawn_scoped(scope, report);
+            reporter.map_err(|error| thread_error(&error))?;
+            let _is_printing = is_printing;
+            first.print(&line, || object)?;
+            printer.run(&output, &handle)
+        })?;
         self.finish()
     }
 
-    fn handle_event(&mut self, event: &Event) -> Result<(), Problem> {
+    fn handle_event(&mut self, event: &Event, lines: &LineSender) {
         tracing::debug!(version = event.version, fact = ?event.fact, "event");
         let reports = self.members.handle_event(&self.handle, self.troubles.departures(), event);
         self.troubles.handle_fact(&event.fact);
-        let Some(fact) = &reports.first().map(|report| report.fact.clone()) else { return Ok(()) };
+        let Some(fact) = &reports.first().map(|report| report.fact.clone()) else { return };
         for report in reports {
             self.feed.publish(Report::Membership(report));
         }
@@ -194,7 +213,10 @@ impl<'a> Session<'a> {
             let level = if line.is_alarming() { LogLevel::Warn } else { LogLevel::Info };
             self.feed.log_line(level, line.in_words());
         }
-        self.output.print(line, object)
+        if let Some(text) = self.output.format(line, object) {
+            let is_last = *fact == Fact::HasLeft || self.eviction.is_some();
+            lines.send(text, (!is_last).then(|| self.handle.with_node(|node| node.config().max_events)));
+        }
     }
 
     /// Finds out why a join failed, as far as counters or another protocol at that address reveal it.

@@ -13,6 +13,7 @@ use rustix::io::ioctl_fionread;
 use rustix::process::Signal;
 use serde_json::Value;
 
+use crate::handlers::{lines_until, pipe};
 use crate::process::{PATIENT, Swim, TIMEOUT, eventually, has};
 use crate::scratch::Scratch;
 
@@ -183,6 +184,25 @@ fn a_node_joins_even_if_its_output_is_not_read() {
     let args = format!("run --name alice --bind {alice} --plain --join {bob}");
     let (_alice, _reader) = Swim::start_unread(&[b'\n'; 4_096], args.split(' '));
     first.wait_for_member("joined", "alice");
+}
+
+#[test]
+fn handlers_run_while_the_output_is_not_read_even_from_its_first_line() {
+    for is_full in [false, true] {
+        let scratch = Scratch::new();
+        let (pipe, lines) = pipe(&scratch);
+        let file = scratch.file("swim.toml", &format!("on = ['member-join=cut -f 1 > {pipe}']"));
+        if is_full {
+            let mut bob = Swim::node("bob", "--plain");
+            let args =
+                format!("run --name alice --bind 127.0.0.1:0 --plain --config {file} --join {}", bob.addr());
+            let _alice = Swim::start_unread(&[b'\n'; 4_096], args.split(' '));
+            lines_until(&lines, "bob");
+        } else {
+            let _nodes = unread(&scratch, &format!("--config {file}"));
+            lines_until(&lines, "bob");
+        }
+    }
 }
 
 /// Sets alice's role in her settings, and waits until bob has received it.
