@@ -18,7 +18,7 @@ use zeroize::Zeroizing;
 
 use crate::clock::{self, show_date};
 use crate::files::{self, cannot_read, read_error, shown, write_new};
-use crate::problem::{Problem, StandardOutput, warn};
+use crate::problem::{Problem, StandardOutput, inform, warn};
 use crate::system;
 use crate::text::printable;
 
@@ -198,11 +198,25 @@ pub(crate) fn run_keygen(args: &KeygenArgs) -> Result<(), Problem> {
         (secret.to_text(), message)
     };
     match &args.file {
-        None => StandardOutput::open().line(text.trim_end()),
+        None => StandardOutput::open().line(text.trim_end())?,
         Some(file) => {
             write_new(file, &text)?;
-            StandardOutput::open().line(&message)
+            StandardOutput::open().line(&message)?;
         }
+    }
+    if args.member.is_none() && !args.operator {
+        inform_unless_encrypting(args.suite);
+    }
+    Ok(())
+}
+
+/// Says if a key does not encrypt. Scripts read the standard output, so this goes to the standard error output.
+pub(crate) fn inform_unless_encrypting(suite: Suite) {
+    if suite == Suite::HmacSha256 {
+        inform(
+            "this key only authenticates, so others on the network can read the traffic. Create one that also encrypts \
+             with: swim keygen --suite aes-256-gcm FILE",
+        );
     }
 }
 

@@ -76,7 +76,6 @@ pub(crate) fn warn(text: &str) {
 }
 
 /// Prints a line that is neither an error nor a result.
-#[cfg(unix)]
 pub(crate) fn inform(text: &str) {
     print(Priority::Info, "notice", text, || text.into());
 }

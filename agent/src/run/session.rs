@@ -9,10 +9,11 @@ use serde_json::json;
 use serf_rpc::LogLevel;
 use smol::channel;
 use smol::future::{FutureExt, block_on};
-use swim_core::{Addr, Event, Fact, JoinFailure, Mode, Name, Node, ZONE, read_zone};
+use swim_core::{Addr, Event, Fact, JoinFailure, Key, Mode, Name, Node, ZONE, read_zone};
 
 use crate::adapter::{Events, Handle, has_route, own_name};
 use crate::config::{Settings, describe, word};
+use crate::credentials::inform_unless_encrypting;
 use crate::json::{self, Object};
 use crate::losses::Loss;
 use crate::mismatch::{Counters, Mismatch, is_serf_agent};
@@ -131,6 +132,9 @@ impl<'a> Session<'a> {
             reporter.map_err(|error| thread_error(&error))?;
             let _is_printing = is_printing;
             first.print(&line, || object)?;
+            if let Some(suite) = handle.with_node(|node| node.keyring().keys().next().map(Key::suite)) {
+                inform_unless_encrypting(suite);
+            }
             printer.run(&output, &handle)
         })?;
         self.finish()

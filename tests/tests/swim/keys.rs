@@ -52,6 +52,24 @@ fn without_a_file_the_key_is_printed_and_differs_each_time() {
     assert_ne!(one, other);
 }
 
+#[test]
+fn keygen_and_the_node_say_on_standard_error_if_a_key_only_authenticates() {
+    let scratch = Scratch::new();
+    for (name, suite, is_said) in [("default", "", true), ("encrypting", "--suite aes-256-gcm", false)] {
+        let path = scratch.path(name);
+        let written = Swim::run(format!("keygen {suite} {path}").split_whitespace());
+        let printed = Swim::run(format!("keygen {suite}").split_whitespace());
+        assert_eq!([written.lines.len(), printed.lines.len()], [1, 1]);
+        let [node] = Swim::cluster([("alice", &format!("--key-file {path}"))]);
+        for ended in [written, printed, node.leave()] {
+            let says = |text| ended.stderr.contains(text);
+            assert_eq!(says("only authenticates") && says("swim keygen --suite aes-256-gcm"), is_said);
+            assert_eq!(ended.stderr.lines().count(), usize::from(is_said), "{}", ended.stderr);
+        }
+    }
+    assert_eq!(Swim::run(["keygen", "--operator"]).stderr, "");
+}
+
 /// Kubernetes mounts secrets like this for a container that does not run as root.
 #[test]
 fn a_key_file_of_another_user_may_be_read_by_its_group() {
