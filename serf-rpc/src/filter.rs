@@ -10,7 +10,8 @@ use crate::record::{Change, Record};
 ///
 /// swim's agents also support two types that `*` does not include: `missed` reports how many events were
 /// [dropped](Record::Missed) because the client reads too slowly, and `member-banned` reports [bans](Change::Banned).
-/// Serf's agents reject them.
+/// The word `passive` selects no event, and says that the client answers no query, so that its sender need not wait for it.
+/// Serf's agents reject all three.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EventFilter(Vec<Kind>);
 
@@ -22,6 +23,7 @@ enum Kind {
     User(Option<String>),
     Query(Option<String>),
     Missed,
+    Passive,
 }
 
 /// The error when a filter contains an unknown event type.
@@ -45,6 +47,12 @@ impl EventFilter {
             _ => false,
         })
     }
+
+    /// Returns whether the client has said that it answers no query.
+    #[must_use]
+    pub fn is_passive(&self) -> bool {
+        self.0.contains(&Kind::Passive)
+    }
 }
 
 impl FromStr for EventFilter {
@@ -59,6 +67,7 @@ impl FromStr for EventFilter {
             None if item == "user" => Some(Kind::User(None)),
             None if item == "query" => Some(Kind::Query(None)),
             None if item == "missed" => Some(Kind::Missed),
+            None if item == "passive" => Some(Kind::Passive),
             None => Change::named(item).map(Kind::Members),
             Some(("user", name)) => Some(Kind::User(Some(name.into()))),
             Some(("query", name)) => Some(Kind::Query(Some(name.into()))),

@@ -194,7 +194,10 @@ pub(super) fn monitor(args: &MonitorArgs) -> Result<(), Problem> {
         let events: Vec<_> = args.events.iter().map(|event| event.trim()).collect();
         let events = if events.is_empty() { "*".into() } else { events.join(",") };
         // Earlier releases and agents of Serf refuse the newer events.
-        let more: &[&str] = if events == "*" { &[",member-banned,missed", ",missed"] } else { &[",missed"] };
+        let more: &[&str] = match &*events {
+            "*" => &[",member-banned,missed,passive", ",member-banned,missed", ",missed"],
+            _ => &[",missed,passive", ",missed"],
+        };
         if !more.iter().any(|more| node.stream(&format!("{events}{more}")).is_ok()) {
             node.stream(&events).map_err(failed)?;
         }

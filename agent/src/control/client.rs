@@ -282,11 +282,15 @@ struct QueriesById {
 }
 
 impl PendingQueries {
-    /// Returns the id of the query, which is unique for this client.
-    fn add(&self, query: &Arc<Query>) -> u64 {
+    /// Returns the id of the query, which is unique for this client. A passive client cannot answer it.
+    fn add(&self, query: &Arc<Query>, is_passive: bool) -> u64 {
         let mut pending = self.lock();
         pending.last_id += 1;
         let id = pending.last_id;
+        // The sender waits for as long as anybody keeps the query.
+        if is_passive {
+            return id;
+        }
         if pending.queries.len() >= QUERIES_MAX {
             pending.queries.pop_first();
         }
@@ -318,6 +322,7 @@ fn event_records(
     filter: EventFilter,
     queries: PendingQueries,
 ) -> impl Stream<Item = Record> + use<> {
+    let is_passive = filter.is_passive();
     let reports_losses = filter.accepts(&Record::Missed(0));
     let is_wanted = move |event: &SerfEvent| record(event).is_some_and(|record| filter.accepts(&record));
     events.subscribe(EVENTS_MAX, Some(Loss::Client), is_wanted).into_stream().filter_map(move |received| {
@@ -325,7 +330,7 @@ fn event_records(
             Received::Item(event) => {
                 let mut record = record(&event)?;
                 if let (Record::Query { id, .. }, SerfEvent::Query(query)) = (&mut record, &*event) {
-                    *id = queries.add(query);
+                    *id = queries.add(query, is_passive);
                 }
                 Some(record)
             }

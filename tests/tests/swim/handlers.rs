@@ -7,7 +7,7 @@ use std::sync::mpsc;
 use std::thread;
 
 use rustix::process::Signal;
-use serf_rpc::Client;
+use serf_rpc::{Client, Record};
 
 use crate::http::{get, site};
 use crate::process::{Swim, TIMEOUT, eventually};
@@ -218,4 +218,21 @@ fn an_event_that_is_replaced_behind_a_slow_handler_is_counted_and_one_without_co
     assert!(has_metric("replaced_total 1"));
     opened.write_all(b"done\n").expect("there is room");
     assert_eq!(lines_until(&lines, "v3"), ["v1", "v3"]);
+}
+
+#[test]
+fn a_query_does_not_wait_for_a_monitor_but_for_a_client_that_may_respond() {
+    let [alice] = Swim::cluster([("alice", "--plain")]);
+    let mut monitor = alice.start_command(["monitor"]);
+    monitor.wait_for_text("joined alice");
+    // Its timeout is longer than that of the test.
+    assert_eq!(alice.command("query up now --timeout 10min").success().stderr, "");
+    monitor.wait_for_text("query up: now");
+
+    let mut client = Client::connect_unix(alice.socket(), None).expect("it takes commands");
+    client.stream("query").expect("a filter");
+    let query = alice.start_command(["query", "up", "--timeout", "10min"]);
+    let (_, Record::Query { id, .. }) = client.next_record().expect("a record") else { panic!("a query") };
+    client.respond(id, b"yes").expect("it is still open");
+    assert_eq!(query.end().lines, ["alice: yes"]);
 }
