@@ -12,12 +12,17 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::time::Duration;
 
 use serde_json::json;
 use serf_rpc::{Member, MembersFiltered, Status};
+use smol::Timer;
+use smol::future::block_on;
+use swim_core::Contact;
 
 use super::members::{MEMBER_EVENTS, list};
-use super::{ClientArgs, failed, own_name};
+use super::{ClientArgs, Connection, failed, own_name};
+use crate::control::CONTACT;
 use crate::files::write_error;
 use crate::problem::{Problem, warn};
 use crate::system;
@@ -33,13 +38,15 @@ Examples:
 const ONLINE: &str = ".online";
 const OFFLINE: &str = ".offline";
 const LOCAL: &str = ".local";
+/// Interval for asking a node whether it has joined. No event reports that it is the first member.
+const JOIN_INTERVAL: Duration = Duration::from_millis(500);
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
     /// Directory to write; it must be empty, or created by this command
     #[arg(value_name = "DIR")]
     folder: PathBuf,
-    /// Shell command to run after each change of a member, with its name, status and directory
+    /// Shell command to run after each change of a member, with its name, status and directory; the status is left once the directory is removed
     #[arg(long, value_name = "CMD")]
     on_update: Option<String>,
     #[command(flatten)]
@@ -53,9 +60,14 @@ pub(super) fn run(args: &Args) -> Result<(), Problem> {
     tree.create().map_err(|error| tree.unwritable(&error))?;
     node.stream(MEMBER_EVENTS).map_err(failed)?;
     let local = file_name(&own_name(&mut node)?);
+    let mut is_complete = false;
     loop {
+        // Before the list, which could otherwise be from before the join.
+        is_complete = is_complete || has_joined(&mut node)?;
         let members = list(&mut node, &MembersFiltered::default())?;
-        for (member, status) in tree.update(&members, &local).map_err(|error| tree.unwritable(&error))? {
+        for (member, status) in
+            tree.update(&members, &local, is_complete).map_err(|error| tree.unwritable(&error))?
+        {
             let path = tree.root.join(file_name(&member));
             args.client.print(
                 || format!("{} {status}", printable(&member)),
@@ -65,8 +77,20 @@ pub(super) fn run(args: &Args) -> Result<(), Problem> {
                 run_command(command, &member, status, &path);
             }
         }
-        node.next_record().map_err(failed)?;
+        if is_complete {
+            node.next_record().map_err(failed)?;
+        } else {
+            block_on(Timer::after(JOIN_INTERVAL));
+        }
     }
+}
+
+/// Whether the node knows the members of its cluster. Earlier releases and agents of Serf do not say otherwise.
+fn has_joined(node: &mut Connection) -> Result<bool, Problem> {
+    let stats = node.stats().map_err(failed)?;
+    let contact = stats.get("swim").and_then(|swim| swim.get(CONTACT));
+    let waiting = [Contact::Joining, Contact::PresumedFirst].map(Contact::as_str);
+    Ok(contact.is_none_or(|contact| !waiting.contains(&contact.as_str())))
 }
 
 /// Runs the command of the user. The name of the member is an argument, so that the shell does not evaluate it.
@@ -95,8 +119,13 @@ impl Tree {
         [ONLINE, OFFLINE].iter().try_for_each(|name| fs::create_dir_all(self.root.join(name)))
     }
 
-    /// Writes these members and removes all others. Returns the changed ones with their status.
-    fn update(&self, members: &[Member], local: &str) -> io::Result<Vec<(String, &'static str)>> {
+    /// Writes these members, and removes all others if the list `is_complete`. Returns the changed ones with their status.
+    fn update(
+        &self,
+        members: &[Member],
+        local: &str,
+        is_complete: bool,
+    ) -> io::Result<Vec<(String, &'static str)>> {
         let mut known = BTreeSet::new();
         let mut changed = Vec::new();
         for member in members {
@@ -108,14 +137,8 @@ impl Tree {
             }
             known.insert(name);
         }
-        for folder in [ONLINE, OFFLINE] {
-            for link in fs::read_dir(self.root.join(folder))? {
-                let link = link?;
-                if link.file_name().to_str().is_some_and(|name| !known.contains(name)) {
-                    fs::remove_file(link.path())?;
-                    fs::remove_dir_all(self.root.join(link.file_name()))?;
-                }
-            }
+        if is_complete {
+            changed.extend(self.remove_others(&known)?.into_iter().map(|name| (name, Status::Left.as_str())));
         }
         let link = self.root.join(LOCAL);
         if fs::read_link(&link).ok().as_deref() != Some(Path::new(local)) {
@@ -123,6 +146,22 @@ impl Tree {
             system::link(Path::new(local), &link)?;
         }
         Ok(changed)
+    }
+
+    /// Removes the members whose directories are not among these, and returns their names.
+    fn remove_others(&self, known: &BTreeSet<String>) -> io::Result<BTreeSet<String>> {
+        let mut removed = BTreeSet::new();
+        for folder in [ONLINE, OFFLINE] {
+            for link in fs::read_dir(self.root.join(folder))? {
+                let link = link?;
+                if let Some(name) = link.file_name().to_str().filter(|name| !known.contains(*name)) {
+                    fs::remove_file(link.path())?;
+                    fs::remove_dir_all(self.root.join(name))?;
+                    removed.insert(member_name(name));
+                }
+            }
+        }
+        Ok(removed)
     }
 
     /// Writes the values of a member. Returns whether any has changed.
@@ -189,6 +228,18 @@ fn file_name(text: &str) -> String {
     text.char_indices().map(escape).collect()
 }
 
+/// Reverses [`file_name`].
+fn member_name(file: &str) -> String {
+    let mut parts = file.split('%');
+    let mut name = parts.next().unwrap_or_default().to_owned();
+    for part in parts {
+        let (code, rest) = part.split_at_checked(2).unwrap_or(("", part));
+        name.extend(u8::from_str_radix(code, 16).map(char::from));
+        name.push_str(rest);
+    }
+    name
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -203,7 +254,7 @@ mod tests {
         let root = std::env::temp_dir().join(format!("swim-sync-{}", std::process::id()));
         let tree = Tree { root: root.clone() };
         tree.create().expect("an empty directory");
-        let update = |members: &[Member]| tree.update(members, "a").expect("a writable directory");
+        let update = |members: &[Member]| tree.update(members, "a", true).expect("a writable directory");
         let (a, odd) = (member("a", Status::Alive, &[("role", "web")]), "../../x");
         let b = member(odd, Status::Alive, &[("../k", "v")]);
         assert_eq!(update(&[a.clone(), b.clone()]), [("a".into(), "alive"), (odd.into(), "alive")]);
@@ -213,7 +264,7 @@ mod tests {
         assert_eq!(read(".local/role").as_deref(), Some("web"));
         assert_eq!(read("%2E.%2F..%2Fx/%2E.%2Fk").as_deref(), Some("v"));
         let failed = member("a", Status::Failed, &[]);
-        assert_eq!(update(&[failed]), [("a".into(), "failed")]);
+        assert_eq!(update(&[failed]), [("a".into(), "failed"), (odd.into(), "left")]);
         assert!(read(".offline/a/role").is_none() && root.join(".offline/a").is_dir());
         assert!(!root.join(".online/a").exists() && !root.join("%2E.%2F..%2Fx").exists());
         fs::remove_dir_all(root).expect("the directory");

@@ -47,7 +47,7 @@ use crate::trouble::{TroubleKind, Troubles};
 
 pub(crate) use keys::NO_KEY;
 pub(crate) use members::SUSPECT;
-pub(crate) use requests::{KEEPS_STATE, MISSING_MEMBERS, SEALING_KEY, TEXTS};
+pub(crate) use requests::{CONTACT, KEEPS_STATE, MISSING_MEMBERS, SEALING_KEY, TEXTS};
 pub(crate) use view::{NAMES, RemoteTrouble, RemoteVoter, VIEW, View, read_names};
 pub(crate) use voters::NodeLocks;
 

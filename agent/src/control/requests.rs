@@ -29,6 +29,8 @@ pub(crate) const TEXTS: [&str; 3] = ["settings", "metrics", "log"];
 pub(crate) const SEALING_KEY: &str = "sealing_key";
 /// Statistic that tells whether changes by commands survive a restart.
 pub(crate) const KEEPS_STATE: &str = "keeps_state";
+/// Statistic with the node's [contact](swim_core::Contact) to its cluster.
+pub(crate) const CONTACT: &str = "contact";
 /// Section of the statistics with the addresses of [missing](swim_core::Node::missing) members by name, if there are any.
 pub(crate) const MISSING_MEMBERS: &str = "missing_members";
 /// Internal queries that clients may send, too.
@@ -151,7 +153,8 @@ impl Agent {
     }
 
     fn stats(&self) -> BTreeMap<String, BTreeMap<String, String>> {
-        let io = self.handle.stats();
+        // Before the node is read: it has no timer for the end of its join, which this call notices.
+        let (contact, io) = (self.handle.contact(), self.handle.stats());
         let (swim, serf, tags) = self.handle.with_node(|node| {
             // As `swim members` lists them, also after `swim force-leave`.
             let status = |member: Member<'_>| self.troubles.departures().status_of(&member.to_peer());
@@ -189,6 +192,7 @@ impl Agent {
                 ("streams_opened", io.streams_opened),
             ];
             let mut swim = section(counters.map(|(name, count)| (name, count.to_string())));
+            swim.insert(CONTACT.into(), contact.as_str().into());
             swim.insert(KEEPS_STATE.into(), self.keeps_state.to_string());
             swim.extend(fingerprints(node.keyring()).into_iter().next().map(|key| (SEALING_KEY.into(), key)));
             (swim, section(serf), members::tags(node.local().listed_registers()))

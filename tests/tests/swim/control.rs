@@ -677,3 +677,28 @@ fn a_join_succeeds_beside_a_name_that_does_not_resolve_and_names_it_otherwise() 
     alice.command(&format!("join 127.0.0.1:0 {}", bob.addr())).only_line();
     assert_eq!(alice.output(&format!("join {unknown} {}", bob.addr())), "joined through 1 of 2 members");
 }
+
+#[test]
+fn sync_keeps_the_files_of_other_members_until_the_join_and_then_reports_their_removal() {
+    let scratch = Scratch::new();
+    let (folder, (pipe, lines)) = (scratch.path("members"), crate::handlers::pipe(&scratch));
+    let sync = |node: &Swim| node.start_command(["sync", &folder, "--on-update", &format!("echo > {pipe}")]);
+    let has_files = |name: &str| std::path::Path::new(&format!("{folder}/.online/{name}")).is_dir();
+    let reports = |change: &str, name: &str| {
+        crate::handlers::lines_until(&lines, &format!("{name} {change} {folder}/{name}"))
+    };
+    {
+        let nodes = Swim::cluster([("alice", "--plain"), ("bob", "--plain"), ("carol", "--plain")]);
+        let _sync = sync(&nodes[0]);
+        assert!(eventually(|| has_files("bob") && has_files("carol")));
+    }
+    let seed = free_addr();
+    let [alice] = Swim::cluster([("alice", &format!("--plain --set run=2 --join {seed}"))]);
+    let mut second = sync(&alice);
+    second.wait_for_text("alice alive");
+    assert!(has_files("bob") && has_files("carol"));
+
+    let _bob = Swim::node("bob", &format!("--plain --bind {seed}"));
+    reports("left", "carol");
+    assert!(has_files("bob") && !has_files("carol"));
+}
