@@ -178,8 +178,12 @@ impl OwnTags {
             return Ok(());
         }
         let written = handle.with(|node, now| {
-            // Other members must not use an outdated status.
-            registers::set(node, now, key, result).inspect_err(|_| drop(node.remove(now, key)))
+            let written = registers::set(node, now, key, result);
+            if written.is_err() {
+                // Other members must not use an outdated status.
+                let _left = node.remove(now, key);
+            }
+            written
         });
         match written {
             Ok(()) => sources.results.insert(key.into(), result.into()),
