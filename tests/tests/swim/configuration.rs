@@ -175,7 +175,7 @@ fn unknown_variables_that_resemble_a_setting_cause_a_warning() {
 #[test]
 fn a_node_with_a_key_accepts_plain_frames_for_a_limited_time() {
     let scratch = Scratch::new();
-    let key = scratch.key("key");
+    let key = scratch.encrypting_key("key");
     let mut alice = Swim::node("alice", "--plain");
     let join = format!("{key} --join {} --plain-frames send --plain-until", alice.addr());
     let next_week = epoch_now().get() / 1_000 + 7 * 86_400;

@@ -12,7 +12,7 @@ use rustix::process::Signal;
 use serf_rpc::{Client, Error, Query, Record};
 use swim_core::{Key, REGISTERS_MAX};
 
-use crate::handlers::pipe;
+use crate::handlers::{lines_until, pipe};
 use crate::http::{site, troubles};
 use crate::process::{PATIENT, Swim, TIMEOUT, eventually, free_addr};
 use crate::scratch::Scratch;
@@ -681,12 +681,10 @@ fn a_join_succeeds_beside_a_name_that_does_not_resolve_and_names_it_otherwise() 
 #[test]
 fn sync_keeps_the_files_of_other_members_until_the_join_and_then_reports_their_removal() {
     let scratch = Scratch::new();
-    let (folder, (pipe, lines)) = (scratch.path("members"), crate::handlers::pipe(&scratch));
+    let (folder, (pipe, lines)) = (scratch.path("members"), pipe(&scratch));
     let sync = |node: &Swim| node.start_command(["sync", &folder, "--on-update", &format!("echo > {pipe}")]);
     let has_files = |name: &str| std::path::Path::new(&format!("{folder}/.online/{name}")).is_dir();
-    let reports = |change: &str, name: &str| {
-        crate::handlers::lines_until(&lines, &format!("{name} {change} {folder}/{name}"))
-    };
+    let reports = |change: &str, name: &str| lines_until(&lines, &format!("{name} {change} {folder}/{name}"));
     {
         let nodes = Swim::cluster([("alice", "--plain"), ("bob", "--plain"), ("carol", "--plain")]);
         let _sync = sync(&nodes[0]);

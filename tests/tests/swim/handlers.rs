@@ -226,7 +226,8 @@ fn a_query_does_not_wait_for_a_monitor_but_for_a_client_that_may_respond() {
     let mut monitor = alice.start_command(["monitor"]);
     monitor.wait_for_text("joined alice");
     // Its timeout is longer than that of the test.
-    assert_eq!(alice.command("query up now --timeout 10min").success().stderr, "");
+    let unanswered = alice.command("query up now --timeout 10min").success();
+    assert!(unanswered.stderr.starts_with("warning: no member responded"), "{}", unanswered.stderr);
     monitor.wait_for_text("query up: now");
 
     let mut client = Client::connect_unix(alice.socket(), None).expect("it takes commands");

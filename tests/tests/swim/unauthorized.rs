@@ -189,7 +189,8 @@ fn a_node_survives_and_counts_a_flood_of_malformed_frames() {
     carol.wait_for_member("joined", "bob");
     alice.wait_for_member("joined", "carol");
     let alice = alice.leave();
-    assert_eq!((alice.code(), &*alice.stderr), (Some(0), ""));
+    assert_eq!((alice.code(), alice.stderr.lines().count()), (Some(0), 1), "{}", alice.stderr);
+    assert!(alice.stderr.starts_with("notice: this key only authenticates"), "{}", alice.stderr);
     assert!(!has(&alice.events(), "failed", "bob") && !has(&alice.events(), "joined", "mallory"));
     let dropped = &alice.stats()["dropped"];
     for reason in ["too_short", "bad_magic", "bad_tag", "frame_too_long"] {
