@@ -1,0 +1,182 @@
+//! What must hold after each step.
+
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+
+use serf_rpc::Change;
+use swim_core::Node;
+
+use super::process::{Lent, Process};
+use super::world::World;
+use super::{ROLE, Stop};
+use crate::config::Settings;
+use crate::credentials::fingerprints;
+use crate::files::with_suffix;
+use crate::problem::Problem;
+use crate::registers::is_tag;
+use crate::simulation::{addr, name};
+use crate::trouble::TroubleKind;
+
+/// What the settings and an operator's commands decide about a node.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Configuration {
+    /// Including those of services.
+    tags: String,
+    sealing_key: String,
+    other_keys: BTreeSet<String>,
+    requires_identity: bool,
+}
+
+impl Configuration {
+    fn of(node: &Node) -> Self {
+        let mut keys = fingerprints(node.keyring()).into_iter();
+        Self {
+            tags: tags(node),
+            sealing_key: keys.next().expect("each node has a key"),
+            other_keys: keys.collect(),
+            requires_identity: node.keyring().requires_identity(),
+        }
+    }
+}
+
+/// Returns the tags of a node as a handler reads them.
+fn tags(node: &Node) -> String {
+    let tags = node.local().listed_registers().filter(|(key, _)| is_tag(key));
+    tags.map(|(key, value)| format!("{key}={}", value.escape_ascii())).collect::<Vec<_>>().join(",")
+}
+
+fn expect_equal<T: PartialEq + std::fmt::Debug>(what: &str, found: &T, expected: &T) -> Result<(), String> {
+    if found == expected { Ok(()) } else { Err(format!("{what}: {found:?} instead of {expected:?}")) }
+}
+
+/// A reload equals a restart.
+impl World<'_> {
+    /// Starts a node outside the cluster, with these settings and a copy of the host's files.
+    pub(super) fn after_restart(&self, host: usize, settings: Settings) -> Result<Configuration, String> {
+        let (state, copy) = (settings.state.clone().expect("a state"), self.folder.path().join("copy"));
+        fs::write(&copy, self.node(host).snapshot()).expect("a file");
+        for suffix in [".tags", ".keys"] {
+            // Either file may not exist.
+            let _ = fs::remove_file(with_suffix(&copy, suffix));
+            let _ = fs::hard_link(with_suffix(&state, suffix), with_suffix(&copy, suffix));
+        }
+        let (settings, now) = (Settings { state: Some(copy), ..settings }, self.now());
+        let (process, mut talk) =
+            Process::start(settings, &addr(0, host), [0; 32], now).map_err(|why| why.to_string())?;
+        process.run_checks(&Lent { talk: RefCell::new(&mut talk), now }, self.hosts[host].is_healthy);
+        Ok(Configuration::of(talk.node()))
+    }
+
+    /// Checks that a restart with the current files would change nothing.
+    pub(super) fn check_restart(&mut self, host: usize) -> Result<(), String> {
+        let running = self.after_checks(host);
+        let restarted = self.after_restart(host, self.process(host).settings.clone())?;
+        expect_equal("a restart gives", &restarted, &running)
+    }
+
+    /// Checks a reloaded node against one that has started with the files from before the reload.
+    pub(super) fn check_reload(&mut self, host: usize, restarted: &Configuration) -> Result<(), String> {
+        expect_equal("the reload gives", &self.after_checks(host), restarted)
+    }
+
+    pub(super) fn check_refusal(
+        &mut self,
+        host: usize,
+        settings: Result<Settings, Problem>,
+    ) -> Result<(), String> {
+        let before = Configuration::of(self.node(host));
+        if settings
+            .and_then(|settings| self.with(host, |node, process| process.reload(node, settings)))
+            .is_ok()
+        {
+            return Err("a reload with a mistake succeeds".into());
+        }
+        expect_equal("a refused reload gives", &Configuration::of(self.node(host)), &before)?;
+        self.check_restart(host)
+    }
+
+    fn after_checks(&mut self, host: usize) -> Configuration {
+        let is_healthy = self.hosts[host].is_healthy;
+        self.with(host, |node, process| process.run_checks(node, is_healthy));
+        Configuration::of(self.node(host))
+    }
+}
+
+/// Alerts and scripts.
+impl World<'_> {
+    pub(super) fn check_all(&self) -> Result<(), String> {
+        for host in self.running() {
+            let role = self.node(host).local().register(ROLE).map(|role| role.escape_ascii().to_string());
+            expect_equal(&format!("n{host} has the role"), &role, &self.hosts[host].role)?;
+            let troubles = self.process(host).troubles.iter();
+            let failed =
+                troubles.filter(|it| it.kind == TroubleKind::Failed).map(|it| it.member.clone()).collect();
+            self.check_alerts(host, &failed)?;
+            self.check_scripts(host, &failed)?;
+        }
+        Ok(())
+    }
+
+    fn check_alerts(&self, host: usize, failed: &BTreeSet<String>) -> Result<(), String> {
+        for member in 0..self.hosts.len() {
+            if let Some(expected) = self.should_alert(host, member) {
+                let what = format!("n{host} alerts for n{member}");
+                expect_equal(&what, &failed.contains(&name(member)), &expected)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns `None` if either is right.
+    fn should_alert(&self, host: usize, member: usize) -> Option<bool> {
+        let member = &self.hosts[member];
+        let Some(outage) = &member.outage else { return Some(false) };
+        if !outage.witnesses.contains(&host) {
+            return None;
+        }
+        if outage.stop == Stop::Leave || outage.is_removed || outage.is_banned || member.is_in_maintenance {
+            return Some(false);
+        }
+        let maintainers = member.maintainers.iter().filter(|(by, _)| self.hosts[**by].outage.is_none());
+        match maintainers.map(|(_, is_current)| *is_current).max() {
+            None => Some(true),
+            Some(true) => Some(false),
+            // See docs/known-issues.md: the host that began the maintenance was down while the member ran.
+            Some(false) => None,
+        }
+    }
+
+    fn check_scripts(&self, host: usize, failed: &BTreeSet<String>) -> Result<(), String> {
+        let Process { script, quick_script, alert_script, .. } = self.process(host);
+        let members: BTreeMap<_, _> =
+            self.running().into_iter().map(|it| (name(it), tags(self.node(it)))).collect();
+        expect_equal(&format!("a quick script on n{host} has"), &quick_script.members, &members)?;
+        for member in &self.hosts[host].banned_members {
+            let is_ban = |(change, names): &(Change, BTreeSet<String>)| {
+                *change == Change::Banned && names.contains(member)
+            };
+            if !quick_script.history.iter().any(is_ban) {
+                return Err(format!("no handler on n{host} runs for the ban of {member}"));
+            }
+        }
+        if script.is_idle() {
+            expect_equal(&format!("a script on n{host} has"), &script.members, &members)?;
+            expect_equal(&format!("a script on n{host} sees"), &script.history, &quick_script.history)?;
+        }
+        if alert_script.is_idle() {
+            // Flap damping delays the end of a trouble that has recurred.
+            let may_linger =
+                |member: &String| (0..self.hosts.len()).any(|it| name(it) == *member && self.has_flapped(it));
+            let mut alerts = alert_script.alerts.clone();
+            alerts.retain(|member| failed.contains(member) || !may_linger(member));
+            expect_equal(&format!("the alerts of a script on n{host} are"), &alerts, failed)?;
+        }
+        Ok(())
+    }
+
+    /// Whether a failure of a member may have been reported twice.
+    fn has_flapped(&self, member: usize) -> bool {
+        self.hosts[member].outages + self.hosts[member].maintenances > 1
+    }
+}

@@ -1,0 +1,249 @@
+//! Random sequences of an operator's actions, which run the agent's own code for starts, reloads, commands and events.
+//!
+//! | invariant, after each step | |
+//! |---|---|
+//! | a reload equals a restart | both give the same tags, services, keys and requirements; a refused reload changes nothing |
+//! | a member that has rejoined is like one that never went | its next failure alerts |
+//! | a script ends with the true table | also a slow one, which sees the order that a quick one sees |
+//!
+//! A failure prints its seed, and the shortest sequence that still fails. `SEQUENCES` overrides the number of seeds:
+//!
+//! ```sh
+//! TEST_SEED=$RANDOM$RANDOM SEQUENCES=5000 cargo test --profile search -p agent --lib random_sequences
+//! ```
+//!
+//! Threads, sockets and the messages between agents are not simulated: a command calls what its request would call.
+
+mod files;
+mod invariants;
+mod process;
+mod world;
+
+use std::collections::BTreeMap;
+use std::fmt::Write as _;
+
+use sim::{Rng, Seed};
+
+use self::files::{Credentials, Edit, Mistake};
+use self::world::World;
+
+/// The tags that commands and edits change: an ordinary one, that of a channel, and that of a service.
+const ROLE: &str = "role";
+const MODE: &str = "state/mode";
+const WEB: &str = "service/web";
+/// Number of failing seeds that are shrunk and printed.
+const FAILURES_MAX: usize = 20;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Action {
+    /// `swim set`, or `swim unset`.
+    Set(&'static str, Option<&'static str>),
+    /// `swim state set mode`, or `swim state remove mode`.
+    State(Option<&'static str>),
+    /// A query of `swim keys` with the number of a key.
+    Keys(&'static str, usize),
+    /// Edits the settings, and reloads them if the node runs.
+    Edit(Edit),
+    /// Reloads settings with a mistake, and then corrects the file.
+    Refused(Mistake),
+    /// The health of the service changes.
+    Health(bool),
+    Stop(Stop),
+    /// Starts or resumes the node, after a ban with a new identity. A running node restarts.
+    Start,
+    /// `swim force-leave` for this host.
+    ForceLeave {
+        prune: bool,
+    },
+    /// `swim maintenance --member` for this host, on the next one that runs.
+    MaintenanceOf(bool),
+    /// `swim maintenance` on this host.
+    Maintenance(bool),
+    Ban,
+    Handlers(Pace),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Stop {
+    Leave,
+    Kill,
+    PowerOff,
+    Pause,
+    /// A pause with a `swim force-leave` before any member has noticed it.
+    RemovedPause,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Pace {
+    Quick,
+    Slow,
+    Hung,
+}
+
+/// A host, and an action for it. One that does not fit the state of the host is skipped, so any subsequence is valid.
+type Step = (usize, Action);
+
+#[derive(Clone, Debug)]
+struct Sequence {
+    seed: u64,
+    hosts: usize,
+    has_identities: bool,
+    steps: Vec<Step>,
+}
+
+impl Sequence {
+    /// Each sequence has few kinds of actions, mostly for one host, so that they meet often.
+    fn random(seed: u64) -> Self {
+        let mut rng = Rng::new(Seed::from(seed));
+        let subjects: Vec<_> = (0..=rng.index(2)).map(|_| rng.index(8)).collect();
+        let hosts = if rng.chance(0.2) { 4 } else { 3 };
+        let mut steps = Vec::new();
+        for _ in 0..rng.number(4..=10) {
+            let subject = subjects[rng.index(subjects.len())];
+            let is_spread = subject == 7 || rng.chance(0.15);
+            let host = if is_spread { rng.index(hosts) } else { 0 };
+            steps.extend(random_actions(&mut rng, subject).into_iter().map(|action| (host, action)));
+        }
+        if subjects.contains(&7) {
+            steps.insert(0, (0, Action::Handlers([Pace::Slow, Pace::Hung][rng.index(2)])));
+        }
+        Self { seed, hosts, has_identities: subjects.iter().any(|subject| [4, 6].contains(subject)), steps }
+    }
+
+    fn play(&self, credentials: &Credentials) -> Result<(), String> {
+        let mut world = World::new(self.seed, self.hosts, self.has_identities, credentials)?;
+        for &(host, action) in &self.steps {
+            world.step(host, action)?;
+        }
+        world.finish()
+    }
+
+    /// Removes steps for as long as the sequence fails. Returns the last failure.
+    fn shrink(&mut self, credentials: &Credentials, mut failure: String) -> String {
+        let mut index = self.steps.len();
+        while index > 0 {
+            index -= 1;
+            let mut shorter = self.clone();
+            shorter.steps.remove(index);
+            if let Err(why) = shorter.play(credentials) {
+                (*self, failure) = (shorter, why);
+                index = self.steps.len();
+            }
+        }
+        failure
+    }
+}
+
+fn random_actions(rng: &mut Rng, subject: usize) -> Vec<Action> {
+    use Action::{Ban, ForceLeave, Health, Keys, Maintenance, MaintenanceOf, Refused, Set, Start, State};
+    let is_on = rng.chance(0.7);
+    let [role, mode, port] = [["web", "db"], ["normal", "read-only"], ["8080", "9090"]]
+        .map(|values| rng.chance(0.8).then(|| values[rng.index(2)]));
+    let mistake = [Mistake::Value, Mistake::KeyFile, Mistake::BanFile, Mistake::TooManyTags][rng.index(4)];
+    let stops = [Stop::Leave, Stop::Kill, Stop::Kill, Stop::PowerOff, Stop::Pause, Stop::RemovedPause];
+    let (stop, kill) = (Action::Stop(stops[rng.index(stops.len())]), Action::Stop(Stop::Kill));
+    let edit = |key, value| Action::Edit(Edit::Tag(key, value));
+    let choices: &[&[Action]] = match subject {
+        0 => &[
+            &[Set(ROLE, role)],
+            &[edit(ROLE, role)],
+            &[edit(ROLE, role)],
+            &[Refused(mistake)],
+            &[kill],
+            &[Start],
+        ],
+        1 => &[&[Set(MODE, mode)], &[State(mode)], &[edit(MODE, mode)], &[kill], &[Start]],
+        2 => &[
+            &[Set(WEB, port)],
+            &[edit(WEB, port)],
+            &[Action::Edit(Edit::Check(is_on))],
+            &[Action::Edit(Edit::Check(!is_on))],
+            &[Health(is_on)],
+            &[Start],
+        ],
+        3 => &[
+            &[Keys("install-key", 2 + rng.index(2))],
+            &[Keys("use-key", rng.index(2))],
+            &[Keys("remove-key", 2 + rng.index(2))],
+            &[Action::Edit(Edit::Keys([&[0, 1][..], &[1, 0], &[0, 1, 2]][rng.index(3)]))],
+            &[Refused(mistake)],
+            &[Start],
+        ],
+        4 => &[
+            &[Action::Edit(Edit::RequireIdentity(is_on))],
+            &[Action::Edit(Edit::RemoveIdentity)],
+            &[Refused(mistake)],
+            &[Start],
+        ],
+        5 => &[
+            &[stop],
+            &[stop, ForceLeave { prune: !is_on }],
+            &[stop, MaintenanceOf(true)],
+            &[MaintenanceOf(is_on)],
+            &[Maintenance(!is_on)],
+            &[Start],
+            &[Start],
+            &[Start],
+        ],
+        6 => &[&[Ban], &[stop], &[ForceLeave { prune: !is_on }], &[Start], &[Start]],
+        _ => &[
+            &[Set(ROLE, role)],
+            &[Set(ROLE, role)],
+            &[Set(ROLE, role)],
+            &[kill],
+            &[stop],
+            &[Start],
+            &[Action::Handlers([Pace::Quick, Pace::Slow, Pace::Hung][rng.index(3)])],
+        ],
+    };
+    choices[rng.index(choices.len())].to_vec()
+}
+
+#[test]
+fn random_sequences_of_an_operators_actions_keep_the_invariants() {
+    let chosen = std::env::var("SEQUENCES").ok().map(|count| count.parse().expect("SEQUENCES is a number"));
+    let seeds = chosen.map_or_else(|| depth::seeds([3, 200, 5_000, 50_000]), |count| depth::seeds([count]));
+    let (credentials, mut failures) = (Credentials::new(), Vec::new());
+    for seed in seeds {
+        println!("seed {seed}");
+        let mut sequence = Sequence::random(seed);
+        if let Err(failure) = sequence.play(&credentials) {
+            let failure = sequence.shrink(&credentials, failure);
+            failures.push((sequence, failure));
+        }
+        if failures.len() == FAILURES_MAX {
+            break;
+        }
+    }
+    let distinct: BTreeMap<_, _> = failures.iter().map(|it| (format!("{:?}", it.0.steps), it)).collect();
+    let mut report = String::new();
+    for (steps, (sequence, failure)) in distinct {
+        let _ = write!(report, "\nseed {}: {steps}\n    {failure}", sequence.seed);
+    }
+    assert!(failures.is_empty(), "{} sequences fail:{report}", failures.len());
+}
+
+/// Plays actions for the first of three hosts.
+#[track_caller]
+fn play(actions: &[Action]) {
+    let steps = actions.iter().map(|action| (0, *action)).collect();
+    let sequence = Sequence { seed: 1, hosts: 3, has_identities: true, steps };
+    assert_eq!(sequence.play(&Credentials::new()), Ok(()));
+}
+
+#[test]
+fn a_member_that_is_removed_before_its_failure_counts_as_left_until_it_resumes() {
+    play(&[Action::Stop(Stop::RemovedPause), Action::Start, Action::Stop(Stop::Kill)]);
+}
+
+#[test]
+fn the_maintenance_of_a_failed_member_covers_only_that_failure() {
+    let kill = Action::Stop(Stop::Kill);
+    play(&[kill, Action::MaintenanceOf(true), Action::Start, kill]);
+}
+
+#[test]
+fn a_result_of_a_check_replaces_a_tag_from_a_command_for_good() {
+    let [add, remove] = [true, false].map(|has_check| Action::Edit(Edit::Check(has_check)));
+    play(&[Action::Set(WEB, Some("8080")), add, remove, Action::Start]);
+}
