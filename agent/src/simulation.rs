@@ -2,6 +2,7 @@
 //!
 //! A failure names its seed.
 
+mod operations;
 mod rollouts;
 mod scripts;
 
