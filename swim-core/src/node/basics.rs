@@ -66,6 +66,7 @@ impl Node {
             sync: Sync::new(),
             verify: Verify::default(),
             refutation: Refutation::default(),
+            inbound: super::inbound::Inbound::default(),
             channels: Channels::default(),
             handoff: Handoff::Idle,
             leave_confirmed_by: BTreeSet::new(),

@@ -152,6 +152,9 @@ impl Node {
             if is_own_leave && self.cx.table.find_id(sender).is_some() {
                 self.leave_confirmed_by.insert(sender);
             }
+            if (claim.epoch, claim.incarnation) == (local.epoch, local.incarnation) {
+                self.inbound.on_claim(self.cx.now, claim);
+            }
             return self.refutation.on_claim(&mut self.cx, claim);
         }
         // Another address is a former one of this node, or that of another node with its name.

@@ -49,6 +49,7 @@ mod compose;
 mod exits;
 mod handoff;
 mod identities;
+mod inbound;
 mod leave;
 pub(crate) mod links;
 mod loss;
@@ -86,6 +87,7 @@ pub struct Node {
     sync: Sync,
     verify: Verify,
     refutation: Refutation,
+    inbound: inbound::Inbound,
     channels: Channels,
     handoff: Handoff,
     /// Members that have confirmed that this node leaves.

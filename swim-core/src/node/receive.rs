@@ -249,6 +249,7 @@ impl Node {
             PingPurpose::of(nonce)
         {
             self.refutation.on_probed();
+            self.inbound.on_probe(self.cx.now, member);
             self.watches.on_probed(&self.cx, member, from);
         }
         self.verify.on_known_to(member, self.cx.now);

@@ -467,6 +467,7 @@ impl Node {
                     *request = Request::Ping(ping.nonce);
                     self.refutation.on_reached(&mut self.cx);
                     self.refutation.on_probed();
+                    self.inbound.on_probe(self.cx.now, sender);
                 }
                 (
                     Message::Ack(ack),
