@@ -9,14 +9,18 @@
 //! | a ping is lost only if its target answers the same probe in another way | crashes, pauses and partitions |
 //! | two targets ack between losses, and 10 % of the probes only at a repeated ping | firewalls, and partitions that indirect probes bridge |
 //! | 10 % are lost without the three worst twelfths of the window | short bursts of loss |
-//! | 10 % are lost without the worst targets; each other zone is one target | lossy members, and lossy links between zones |
+//! | 10 % are lost without the worst targets; each other host or zone is one target | lossy hosts, and lossy links between zones |
 //! | neither a frequent target nor the own zone is nearly free of loss | the same, in small clusters |
 //! | the own zone loses at least a third as much as the other zones | lossy links between zones, beside chance losses |
+//!
+//! Members at one IP address are one host. Pings within the own host never cross its link, so they do not count. If the whole
+//! cluster has one address, each member counts as a host.
 //!
 //! A late ack counts until the next probe starts, so a long round trip is not a loss.
 
 use alloc::vec::Vec;
 use core::cmp::Reverse;
+use core::net::IpAddr;
 use core::time::Duration;
 
 use swim_codec::{MemberId, Nonce};
@@ -55,6 +59,15 @@ const REPEATED_MIN: usize = 4;
 pub(crate) enum Target {
     Member(MemberIndex),
     Zone(ZoneIndex),
+}
+
+/// Where a member runs, as seen from this node.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Host {
+    Own,
+    At(IpAddr),
+    /// Its address says nothing, so it shares its host with no other member.
+    Unknown,
 }
 
 /// Result of the first ping of a probe. A later variant replaces an earlier one.
@@ -165,16 +178,18 @@ impl LossMeter {
         core::mem::take(&mut self.has_new_loss) || self.is_reported
     }
 
-    /// Returns whether this node is lossy. `has_neighbours` is set if its zone has other members, and `reports_loss` says whether
-    /// another member reports that it is lossy.
+    /// Returns whether this node is lossy. `has_neighbours` is set if its zone has members on other hosts, and `reports_loss` says
+    /// whether another member reports that it is lossy.
     pub(crate) fn is_lossy(
         &self,
         now: Instant,
         interval: Duration,
         has_neighbours: bool,
+        host_of: impl Fn(MemberIndex) -> Host,
         reports_loss: impl Fn(MemberIndex) -> bool,
     ) -> bool {
-        let (targets, mut spans) = self.tally(now, interval);
+        let (members, mut spans) = self.tally(now, interval, &host_of);
+        let targets = merge_hosts(&members, &host_of, &reports_loss);
         let widespread = without_worst_targets(&targets, reports_loss);
         if self.is_reported {
             return widespread.reaches(END_PERCENT);
@@ -186,20 +201,31 @@ impl LossMeter {
         spans.sort_unstable_by_key(|span| Reverse(span.lost));
         let lasting = Tally::sum(&spans[BURST_SPANS..]);
         let is_high = |tally: Tally| tally.lost_with_repeats >= LOSSES_MIN && tally.reaches(START_PERCENT);
-        is_random && is_high(lasting) && is_high(widespread) && !has_witness(&targets, has_neighbours)
+        is_random && is_high(lasting) && is_high(widespread) && !has_witness(&members, has_neighbours)
     }
 
     /// Returns the share of lost pings, without the target that has lost most. `None` without pings to a second target.
-    pub(crate) fn estimate(&self, now: Instant, interval: Duration) -> Option<f64> {
-        let (mut targets, _) = self.tally(now, interval);
+    pub(crate) fn estimate(
+        &self,
+        now: Instant,
+        interval: Duration,
+        host_of: impl Fn(MemberIndex) -> Host,
+    ) -> Option<f64> {
+        let (members, _) = self.tally(now, interval, &host_of);
+        let mut targets = merge_hosts(&members, &host_of, |_| false);
         targets.sort_by_key(|(_, tally)| Reverse(tally.lost));
         let Tally { pings, lost, .. } = Tally::sum(targets.iter().skip(1).map(|(_, tally)| tally));
         let [pings, lost] = [pings, lost].map(|count| u8::try_from(count).map_or(0.0, f64::from));
         (pings > 0.0).then(|| lost / pings)
     }
 
-    /// Counts the answered probes of the window, by target and by span.
-    fn tally(&self, now: Instant, interval: Duration) -> (Vec<(Target, Tally)>, [Tally; SPANS]) {
+    /// Counts the answered probes of the window, by target and by span, without those within the own host.
+    fn tally(
+        &self,
+        now: Instant,
+        interval: Duration,
+        host_of: impl Fn(MemberIndex) -> Host,
+    ) -> (Vec<(Target, Tally)>, [Tally; SPANS]) {
         let latest_first = || self.pings[self.next..].iter().chain(&self.pings[..self.next]).rev().flatten();
         let slow = latest_first().take(PROBES_MIN).last().map_or(Duration::ZERO, |ping| now.since(ping.sent));
         let span_nanos = slow.max(interval.saturating_mul(WINDOW)).as_nanos() / SPANS as u128 + 1;
@@ -208,6 +234,9 @@ impl LossMeter {
         for ping in latest_first().filter(|ping| ping.outcome != Outcome::Unanswered) {
             let age = usize::try_from(now.since(ping.sent).as_nanos() / span_nanos);
             let Some(span) = age.ok().and_then(|age| spans.get_mut(age)) else { break };
+            if matches!(ping.target, Target::Member(member) if host_of(member) == Host::Own) {
+                continue;
+            }
             span.add(ping);
             if let Some((_, tally)) = targets.iter_mut().find(|(target, _)| *target == ping.target) {
                 tally.add(ping);
@@ -221,7 +250,35 @@ impl LossMeter {
     }
 }
 
-/// Returns whether some targets show that this node works: a frequent one, or those in its own zone.
+/// Merges the members of each host into one target. One that reports its loss stands for them, if there is any.
+fn merge_hosts(
+    members: &[(Target, Tally)],
+    host_of: impl Fn(MemberIndex) -> Host,
+    reports_loss: impl Fn(MemberIndex) -> bool,
+) -> Vec<(Target, Tally)> {
+    let mut merged: Vec<(Host, Target, Tally)> = Vec::new();
+    for &(target, tally) in members {
+        let (host, is_lossy) = match target {
+            Target::Member(member) => (host_of(member), reports_loss(member)),
+            Target::Zone(_) => (Host::Unknown, false),
+        };
+        if host != Host::Unknown
+            && let Some((_, representative, sum)) = merged.iter_mut().find(|(known, ..)| *known == host)
+        {
+            let is_intermittent = sum.is_intermittent || tally.is_intermittent;
+            *sum = Tally { is_intermittent, ..Tally::sum([&*sum, &tally]) };
+            if is_lossy {
+                *representative = target;
+            }
+        } else {
+            merged.push((host, target, tally));
+        }
+    }
+    merged.into_iter().map(|(_, target, tally)| (target, tally)).collect()
+}
+
+/// Returns whether some targets show that this node works: a frequent one, or those in its own zone. Hosts are not merged
+/// here, because one member shows that the path works even if the others on its host lose packets.
 fn has_witness(targets: &[(Target, Tally)], has_neighbours: bool) -> bool {
     has_neighbours && is_own_zone_better(targets)
         || targets.iter().any(|(_, tally)| tally.pings >= WITNESS_PINGS && !tally.reaches(WITNESS_PERCENT))

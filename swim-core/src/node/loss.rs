@@ -1,8 +1,12 @@
 //! Publishes whether this node is lossy. See `detector::loss` for the estimate.
 
 use alloc::boxed::Box;
+use core::net::IpAddr;
 
-use crate::detector::loss::LossMeter;
+use swim_codec::Addr;
+
+use crate::context::Context;
+use crate::detector::loss::{Host, LossMeter};
 use crate::members::MemberIndex;
 use crate::members::registers::LOSSY;
 use crate::members::view::Member;
@@ -22,10 +26,12 @@ impl Node {
     /// the target with the most losses, and probes without any answer, so it underestimates a loss of 80 % or more.
     ///
     /// `None` without [`report_loss`](Self::report_loss), and until two other members have answered. Each other zone counts as
-    /// one member.
+    /// one member. So does each other IP address, and the own one is ignored, if two other targets remain.
     #[must_use]
     pub fn packet_loss(&self) -> Option<f64> {
-        self.detector.loss.as_ref()?.estimate(self.cx.now, self.cx.config.probe_interval)
+        let (meter, cx) = (self.detector.loss.as_ref()?, &self.cx);
+        let by_host = meter.estimate(cx.now, cx.config.probe_interval, hosts(cx));
+        by_host.or_else(|| meter.estimate(cx.now, cx.config.probe_interval, |_| Host::Unknown))
     }
 
     /// Returns the live members that are [lossy](Member::is_lossy), which may include this node. O(n).
@@ -49,10 +55,14 @@ impl Node {
         let reports_loss =
             |index| cx.table.get(index).is_some_and(|row| Member::new(row, &cx.registers).is_lossy());
         let zone = cx.table.zone_of(MemberIndex::LOCAL);
-        let has_neighbours = cx.table.others().members(zone).is_some_and(|members| members.len() > 0);
+        let host_of = hosts(cx);
+        let neighbours = cx.table.others().members(zone);
+        let has_neighbours = neighbours.is_some_and(|ring| {
+            (0..ring.len()).filter_map(|place| ring.get(place)).any(|member| host_of(member) != Host::Own)
+        });
         // A node without peers stops probing, so nothing would end its report later.
         let is_lossy = !cx.table.others().is_empty()
-            && meter.is_lossy(cx.now, cx.config.probe_interval, has_neighbours, reports_loss);
+            && meter.is_lossy(cx.now, cx.config.probe_interval, has_neighbours, host_of, reports_loss);
         self.set_loss_report(is_lossy);
     }
 
@@ -68,4 +78,24 @@ impl Node {
         }
         true
     }
+}
+
+/// Returns a function that finds the host of a member.
+fn hosts(cx: &Context) -> impl Fn(MemberIndex) -> Host + Copy {
+    let ip_of = |member| cx.table.get(member).and_then(|row| host_address(&row.addr()));
+    let own = ip_of(MemberIndex::LOCAL);
+    // Behind a single address, members can only be compared with each other.
+    let others = cx.table.others();
+    let has_other_hosts =
+        (0..others.len()).filter_map(|place| others.get(place)).any(|member| ip_of(member) != own);
+    move |member| match ip_of(member).filter(|_| has_other_hosts) {
+        None => Host::Unknown,
+        Some(ip) if Some(ip) == own => Host::Own,
+        Some(ip) => Host::At(ip),
+    }
+}
+
+/// Returns `None` for loopback addresses and Unix sockets, which lead over no link.
+fn host_address(addr: &Addr) -> Option<IpAddr> {
+    addr.as_ip().map(|addr| addr.ip()).filter(|ip| !ip.is_loopback())
 }
