@@ -317,6 +317,6 @@ fn own_registers(cx: &Context) -> impl Iterator<Item = &Register> {
     cx.table.local().registers().places().iter().filter_map(|&place| cx.registers.get(place))
 }
 
-fn own_values(cx: &Context) -> impl Iterator<Item = &Register> {
+pub(crate) fn own_values(cx: &Context) -> impl Iterator<Item = &Register> {
     own_registers(cx).filter(|register| register.value.is_some())
 }

@@ -157,7 +157,7 @@ impl Node {
                 continue;
             }
             // The limits belong to the application, so the report of packet loss gives up its room.
-            let has_made_room = key != LOSSY && self.set_loss_report(false);
+            let has_made_room = key != LOSSY && self.withdraw_loss_report_for(&register);
             return if has_made_room { self.write_register(now, key, value) } else { Err(error) };
         }
         self.cx.stamp = register.stamp;

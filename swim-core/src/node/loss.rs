@@ -7,11 +7,13 @@ use swim_codec::Addr;
 
 use crate::context::Context;
 use crate::detector::loss::{Host, LossMeter};
+use crate::earlier::mirror::own_values;
 use crate::members::MemberIndex;
-use crate::members::registers::LOSSY;
+use crate::members::registers::{LOSSY, Register};
 use crate::members::view::Member;
 use crate::node::Node;
 use crate::node::commands::JournalInput;
+use crate::{REGISTER_BYTES_MAX, REGISTERS_MAX};
 
 /// # Packet loss
 impl Node {
@@ -66,8 +68,21 @@ impl Node {
         self.set_loss_report(is_lossy);
     }
 
+    /// Withdraws the report if an own register fits without it. Returns whether it has.
+    pub(super) fn withdraw_loss_report_for(&mut self, new: &Register) -> bool {
+        // Tombstones and mirrors give up their room, too.
+        let (mut count, mut bytes) = (1, new.bytes());
+        for register in own_values(&self.cx) {
+            if register.key != new.key && *register.key != *LOSSY && !register.resembles_mirror() {
+                count += 1;
+                bytes += register.bytes();
+            }
+        }
+        count <= REGISTERS_MAX && bytes <= REGISTER_BYTES_MAX && self.set_loss_report(false)
+    }
+
     /// Returns whether the report has changed. It fails if the registers are full, and is then tried again after the next loss.
-    pub(super) fn set_loss_report(&mut self, is_lossy: bool) -> bool {
+    fn set_loss_report(&mut self, is_lossy: bool) -> bool {
         if is_lossy == self.is_lossy()
             || self.write_register(self.cx.now, LOSSY, is_lossy.then_some(&[])).is_err()
         {

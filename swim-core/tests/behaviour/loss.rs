@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use swim_codec::Header;
-use swim_core::{Node, REGISTERS_MAX, RegisterError};
+use swim_core::{Node, REGISTER_BYTES_MAX, REGISTERS_MAX, RegisterError};
 
 use crate::world::World;
 
@@ -59,6 +59,36 @@ fn the_report_takes_no_room_from_the_registers_of_the_application() {
     for port in 1..=4 {
         let registers = world.node(port).member("m1").map(|member| member.listed_registers().count());
         assert_eq!(registers, Some(REGISTERS_MAX), "at m{port}");
+    }
+}
+
+/// Returns a lossy member whose registers have room for this many bytes, beside the 8 bytes of its report.
+fn with_free_bytes(free: usize) -> World {
+    let mut world = with_a_lossy_member(report_loss);
+    for number in 0..16 {
+        // With its key, each of the others takes a sixteenth of the room.
+        let len = REGISTER_BYTES_MAX / 16 - 2 - if number == 0 { 8 + free } else { 0 };
+        world.set(1, &format!("{number:02}"), &vec![0; len]);
+    }
+    assert!(world.node(1).is_lossy());
+    world
+}
+
+#[test]
+fn a_register_that_is_too_large_anyway_does_not_withdraw_the_report() {
+    let mut world = with_free_bytes(10);
+    let (now, version) = (world.now, world.node(1).version());
+    assert_eq!(world.node(1).set(now, "k", &[0; 18]), Err(RegisterError::Full));
+    assert!(world.node(1).is_lossy());
+    assert_eq!(world.node(1).version(), version);
+}
+
+#[test]
+fn the_report_is_withdrawn_for_a_new_or_longer_value_that_then_just_fits() {
+    for (key, len) in [("k", 17), ("00", REGISTER_BYTES_MAX / 16 - 2)] {
+        let mut world = with_free_bytes(10);
+        world.set(1, key, &vec![0; len]);
+        assert!(!world.node(1).is_lossy(), "{key}");
     }
 }
 
