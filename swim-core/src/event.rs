@@ -31,6 +31,19 @@ impl Event {
             _ => false,
         }
     }
+
+    /// Turns the [`Updated`](Fact::Updated) of a loss report into [`Listed`](Fact::Listed), which applications ignore. To
+    /// omit the event would leave a gap in the versions, which a [`Roster`](crate::Roster) takes for lost events.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn hide_loss_report(self) -> Self {
+        match self.fact {
+            Fact::Updated { member, key, value } if *key == *LOSSY => {
+                Self { version: self.version, fact: Fact::Listed { member, key, value } }
+            }
+            _ => self,
+        }
+    }
 }
 
 /// A change of a member or of this node.
@@ -185,7 +198,8 @@ pub enum Fact {
     },
     /// Tells a [`Roster`](crate::Roster) whether a register `state/…` is [listed](crate::Member::listed_registers),
     /// which its key does not show. It precedes the first [`Updated`](Self::Updated) of one that was set as a register.
-    /// Other readers can ignore it.
+    /// Other readers can ignore it. For a member from an adapter's builder, it also replaces the `Updated` of a
+    /// [loss report](crate::Member::is_lossy), which is never listed.
     #[non_exhaustive]
     Listed {
         /// The register's owner.
@@ -410,7 +424,7 @@ impl fmt::Display for Fact {
                 write!(f, "the process of {} has ended; its host responds", Text(member.as_str()))
             }
             Self::Left { member } => write!(f, "{} left the cluster", At(member)),
-            Self::Updated { member, key, value } if **key == *LOSSY => {
+            Self::Updated { member, key, value } | Self::Listed { member, key, value } if **key == *LOSSY => {
                 let state = if value.is_some() { "is lossy" } else { "is no longer lossy" };
                 write!(f, "{} {state}", Text(member.as_str()))
             }

@@ -112,7 +112,9 @@ impl Roster {
                 }
             }
             Fact::Listed { member, key, value } => {
-                if let Some(entry) = self.members.get_mut(member) {
+                if let Some(entry) = self.members.get_mut(member)
+                    && !crate::is_reserved(key)
+                {
                     entry.update(key, value.as_ref());
                 }
             }

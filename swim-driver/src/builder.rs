@@ -516,7 +516,7 @@ impl Launch {
         shared.lock().delivering = Some(|member| member.is_delivering().into());
         shared.lock().loss_warning = Some(LossWarning::new(M::node));
         configure(&mut shared.lock());
-        let started = run(handle.clone(), events, driving)?;
+        let started = run(handle.clone(), events.hide_loss_reports(), driving)?;
         if let Some(carry) = carry {
             carry.into_inner().unwrap_or_else(PoisonError::into_inner)(&shared)?;
         }

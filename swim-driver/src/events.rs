@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll};
 
 use futures_core::Stream;
-use swim_core::{Entry, Fact, Machine, Membership, Name, Node, Roster};
+use swim_core::{Entry, Event, Fact, Machine, Membership, Name, Node, Roster};
 use tracing::{debug, info, warn};
 
 use crate::lock::Waiter;
@@ -22,11 +22,13 @@ use crate::state::{EventSlot, Shared, State, Version};
 /// nothing down: the machine's queue overflows, and an event reports that.
 pub struct Events<M: Machine = Node> {
     shared: Arc<Shared<M>>,
+    /// Applied to each event before the program gets it.
+    map: fn(M::Event) -> M::Event,
 }
 
 impl<M: Machine> Events<M> {
     pub(crate) fn new(shared: Arc<Shared<M>>) -> Self {
-        Self { shared }
+        Self { shared, map: |event| event }
     }
 
     /// Returns the next event, or `None` after the last one. Cancel safe.
@@ -37,11 +39,20 @@ impl<M: Machine> Events<M> {
     /// Returns the next event without waiting.
     #[must_use]
     pub fn try_next(&mut self) -> Option<M::Event> {
-        self.shared.lock().take_event()
+        self.shared.lock().take_event().map(self.map)
     }
 }
 
 impl<M: Membership> Events<M> {
+    /// Keeps loss reports out of the `Updated` events. A member without messaging has no other reserved registers, so its
+    /// program may take each update for one of its own keys.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn hide_loss_reports(mut self) -> Self {
+        self.map = Event::hide_loss_report;
+        self
+    }
+
     /// Logs each event with `tracing`, for a program that does not use them otherwise. The level is `warn` if
     /// [`needs_operator`] returns `true`. Returns when the member has ended.
     pub async fn log(mut self) {
@@ -69,7 +80,7 @@ impl<M: Machine> Stream for Events<M> {
     fn poll_next(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<M::Event>> {
         let mut state = self.shared.lock();
         if let Some(event) = state.take_event() {
-            return Poll::Ready(Some(event));
+            return Poll::Ready(Some((self.map)(event)));
         }
         if state.has_ended() {
             return Poll::Ready(None);
@@ -277,6 +288,43 @@ mod tests {
 
     use super::*;
     use crate::Builder;
+
+    #[test]
+    fn a_loss_report_is_no_update_and_all_other_events_stay() {
+        let member = Builder::new("docs", "alice", Keyring::plain(), |handle, events, driving| {
+            Ok((handle, events, driving))
+        });
+        let (alice, mut events, _driving) = member.bind("127.0.0.1:0").spawn().expect("a member");
+        for key in ["talk/101", "talk/1", "talk/1010", "role"] {
+            alice.with(|node, now| node.set(now, key, b"")).expect("room");
+        }
+        alice.with(|node, now| node.remove(now, "talk/101")).expect("room");
+
+        let (mut roster, mut updated, mut texts) = (Roster::new(), Vec::new(), Vec::new());
+        // Both ways to read take turns.
+        let mut cx = Context::from_waker(Waker::noop());
+        while roster.version() < alice.with_node(Node::version) {
+            let event = if roster.version().is_multiple_of(2) {
+                events.try_next()
+            } else {
+                let Poll::Ready(event) = Pin::new(&mut events).poll_next(&mut cx) else {
+                    panic!("an event is missing")
+                };
+                event
+            };
+            let event = event.expect("an event");
+            roster.fold(&event).expect("the versions have no gap");
+            assert!(roster.members().all(|entry| !entry.registers.contains_key("talk/101")));
+            texts.push(event.to_string());
+            if let Fact::Updated { key, .. } = event.fact {
+                updated.push(key.to_string());
+            }
+        }
+        assert_eq!(updated, ["talk/1", "talk/1010", "role"]);
+        texts.retain(|text| text.contains("lossy"));
+        assert_eq!(texts, ["alice is lossy", "alice is no longer lossy"]);
+        assert_eq!(roster, alice.with_node(Roster::of));
+    }
 
     #[test]
     fn several_watches_share_one_copy_of_the_members() {
