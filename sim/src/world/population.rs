@@ -168,6 +168,8 @@ pub(crate) struct Population {
     pub(crate) addresses: Addresses,
     /// Number of the first nodes that share an IP address.
     pub(crate) on_one_host: u32,
+    /// Number of consecutive nodes that share an IP address, among the others. 0 is like 1.
+    pub(crate) per_host: u8,
     pub(crate) config: Config,
     /// Addresses through which nodes join at first.
     pub(crate) seeds: Vec<Addr>,
@@ -209,6 +211,7 @@ impl Population {
             name_bytes: 0,
             addresses: Addresses::default(),
             on_one_host: 0,
+            per_host: 0,
             config,
             seeds,
             keyring: Keyring::plain(),
@@ -228,6 +231,13 @@ impl Population {
         match u16::try_from(number) {
             Ok(port) if number < self.on_one_host as usize => {
                 SocketAddr::from((HOST, FIRST_PORT + port)).into()
+            }
+            _ if self.per_host > 1 => {
+                let place = number % usize::from(self.per_host.max(1));
+                match (self.addresses.of(number - place).as_ip(), u16::try_from(place)) {
+                    (Some(host), Ok(place)) => SocketAddr::new(host.ip(), host.port() + place).into(),
+                    _ => self.addresses.of(number),
+                }
             }
             _ => self.addresses.of(number),
         }

@@ -418,6 +418,7 @@ impl<M: Participant> Stage<M> {
         let Setup {
             addresses,
             on_one_host,
+            per_host,
             name_bytes,
             zones,
             latecomers,
@@ -437,6 +438,7 @@ impl<M: Participant> Stage<M> {
             programs: Rc::clone(programs),
             addresses,
             on_one_host,
+            per_host,
             name_bytes: name_bytes.into(),
             ..Population::plain(name, settings.config.clone(), Vec::new())
         };

@@ -51,6 +51,8 @@ pub(super) struct Setup {
     pub(super) addresses: Addresses,
     /// Number of members, from the first one, that share an IP address.
     pub(super) on_one_host: u32,
+    /// Number of consecutive members that share an IP address, among the others.
+    pub(super) per_host: u8,
     /// Minimum length of the names of members.
     pub(super) name_bytes: u8,
     pub(super) zones: u8,
@@ -93,6 +95,7 @@ enum Setting {
     Handlers,
     Addresses,
     OnOneHost,
+    PerHost,
     NameBytes,
     Zones,
     Latecomers,
@@ -138,6 +141,7 @@ const SETTINGS: &[(&str, Setting)] = &[
     ("keep_departed", Setting::KeepDeparted),
     ("addresses", Setting::Addresses),
     ("on_one_host", Setting::OnOneHost),
+    ("per_host", Setting::PerHost),
     ("name_bytes", Setting::NameBytes),
     ("zones", Setting::Zones),
     ("latecomers", Setting::Latecomers),
@@ -227,6 +231,7 @@ impl Settings {
                 Setting::Handlers => setup.handlers = Some(words.number_in(1..=1_024)?),
                 Setting::Addresses => setup.addresses = words.one_of(Addresses::NAMED)?,
                 Setting::OnOneHost => setup.on_one_host = words.whole()?,
+                Setting::PerHost => setup.per_host = words.whole()?,
                 Setting::NameBytes => setup.name_bytes = words.whole()?,
                 Setting::Zones => setup.zones = words.whole()?,
                 Setting::Latecomers if node_of(words.peek()).is_some() => {
