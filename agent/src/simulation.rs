@@ -3,6 +3,7 @@
 //! A failure names its seed.
 
 mod operations;
+mod bad_hosts;
 mod rollouts;
 mod scripts;
 

@@ -12,6 +12,7 @@ use swim_core::{Addr, DropReason, Instant, Member, Name, Node, State};
 use crate::departures::{Departures, Failure, Verdict};
 use crate::registers::{failing_services, in_maintenance};
 use crate::text::abbreviate;
+use crate::trouble::accusations::Conclusion;
 use crate::trouble::evidence::{Evidence, Reach};
 use crate::trouble::history::{LOOP_LENGTH, LOOP_WINDOW};
 use crate::trouble::{EXITED, TROUBLES_MAX, Trouble, TroubleKind, of_lossy_members};
@@ -105,10 +106,13 @@ pub(crate) fn diagnose(evidence: &Evidence, seen: &Observation<'_>) -> Vec<Troub
     add_flapping(&mut troubles, evidence, seen);
     add_paths(&mut troubles, evidence, seen);
     let lossy: Vec<_> = node.lossy_members().map(|member| member.name().as_str()).collect();
-    let were_most = evidence.lossy_network_until.is_some_and(|until| now < until);
-    troubles.extend(of_lossy_members(&lossy, others + 1, were_most));
-    if node.is_unreachable() || evidence.connectivity.is_reached_one_way() {
+    let is_network = evidence.lossy_network_until.is_some_and(|until| now < until);
+    troubles.extend(of_lossy_members(&lossy, others + 1, is_network));
+    let conclusion = evidence.connectivity.accusations.conclude(&evidence.history, seen);
+    if node.is_unreachable() || matches!(conclusion, Some(Conclusion::Unreachable)) {
         troubles.push(Trouble::new(TroubleKind::Unreachable, own).because(local.addr().to_string()));
+    } else if let Some(Conclusion::Apart(accuser)) = conclusion {
+        troubles.push(apart(own, accuser.as_str()));
     }
     for member in node.members() {
         for (service, cause) in failing_services(&member) {
@@ -215,13 +219,15 @@ fn add_paths(troubles: &mut Vec<Trouble>, evidence: &Evidence, seen: &Observatio
         {
             continue;
         } else {
-            // Both members report the same trouble.
-            let mut pair = [local.name().as_str(), member.name().as_str()];
-            pair.sort_unstable();
-            Trouble::new(TroubleKind::Apart, pair[0]).of(pair[1])
+            apart(local.name().as_str(), member.name().as_str())
         };
         troubles.push(trouble);
     }
+}
+
+/// Both members report the same trouble.
+fn apart(one: &str, other: &str) -> Trouble {
+    Trouble::new(TroubleKind::Apart, one.min(other)).of(one.max(other))
 }
 
 /// Adds the members and hosts whose messages this node drops persistently.

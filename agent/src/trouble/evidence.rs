@@ -8,8 +8,9 @@ use std::time::Duration;
 use swim_core::{Addr, DropReason, Fact, Instant, Member, Name, Node, State, Stats};
 
 use crate::departures::{Departures, Failure};
+use crate::trouble::accusations::Accusations;
 use crate::trouble::history::History;
-use crate::trouble::{Observation, TROUBLES_MAX, Trouble, TroubleKind};
+use crate::trouble::{Observation, TROUBLES_MAX, Trouble, TroubleKind, host_of, is_network_lossy};
 
 /// Time after the last event until a trouble is over. The node repeats most such events once a minute.
 pub(super) const EVENT_EXPIRY: Duration = Duration::from_secs(180);
@@ -28,9 +29,7 @@ const RETURN_TIME: Duration = Duration::from_secs(60);
 const SUSPENDED: Duration = Duration::from_secs(5);
 /// If one in this many members is suspected, a failure may be the first of a partition.
 const SUSPECTS_ONE_IN: usize = 20;
-/// Refutations, while all probes of this node succeed at once, after which it counts as unreachable.
-const ONE_WAY_REFUTATIONS: u64 = 3;
-/// Probe intervals without a refutation that end such a series. A member whose probes fail slows down ninefold.
+/// Probe intervals without a refutation that end a series of accusations. A member whose probes fail slows down ninefold.
 const ONE_WAY_PAUSE: u32 = 60;
 /// A node that was paused for this long between two observations may have been suspected for that reason.
 const PAUSED: Duration = Duration::from_secs(2);
@@ -132,7 +131,10 @@ impl Evidence {
         if has_confirmed {
             seen = Observation::new(now, node, bound, departures);
         }
-        if 2 * node.lossy_members().count() > node.members().len() {
+        // The first condition spares a healthy cluster the list of its hosts.
+        if node.lossy_members().next().is_some()
+            && is_network_lossy(node.members().map(|member| (host_of(&member), member.is_lossy())))
+        {
             self.lossy_network_until = Some(now + node.config().probe_interval * LOSS_CLEARS_WITHIN);
         }
         self.drops.observe(now, node.stats());
@@ -154,8 +156,7 @@ pub(super) struct Connectivity {
     /// Probes that needed helpers.
     detours: Counter,
     refutations: Counter,
-    /// Number of refutations before the current series.
-    earlier_refutations: u64,
+    pub(super) accusations: Accusations,
     observed: Instant,
     /// Last time at which hardly any member was suspected.
     settled: Instant,
@@ -208,10 +209,13 @@ impl Connectivity {
                 contact.last = now;
             }
         }
-        self.refutations.observe(now, stats.refutations);
+        let earlier = self.refutations.count;
+        if self.refutations.observe(now, stats.refutations) {
+            self.accusations.add(now, seen.node, stats.refutations - earlier);
+        }
         let is_quiet = now.since(self.refutations.last) > seen.node.config().probe_interval * ONE_WAY_PAUSE;
         if self.detours.observe(now, stats.probes_indirect) || pause > PAUSED || is_quiet {
-            self.earlier_refutations = stats.refutations;
+            self.accusations.clear();
         }
         let suspects = seen.node.members().filter(|member| member.state() == State::Suspect).count();
         if suspects * SUSPECTS_ONE_IN < seen.node.members().len() {
@@ -277,12 +281,6 @@ impl Connectivity {
     /// Whether this node was isolated after a member had failed, and so recently that the member may still return.
     fn awaits_return(&self, now: Instant, failure: &Failure) -> bool {
         self.isolated.is_some_and(|until| now.since(until) <= failure.age && now.since(until) < RETURN_TIME)
-    }
-
-    /// Whether members keep suspecting this node, although they respond to each of its probes. They respond to the source
-    /// of a datagram, but send their own probes to the advertised address.
-    pub(super) fn is_reached_one_way(&self) -> bool {
-        self.refutations.count - self.earlier_refutations >= ONE_WAY_REFUTATIONS
     }
 
     /// Whether the node has probed all members since its own datagrams were lost. Until then, its results from that

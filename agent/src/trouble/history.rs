@@ -1,4 +1,4 @@
-//! What this node has observed of each member over time: its last direct response, its crashes and flaps, and whether its
+//! What this node has observed of each member over time: its last direct response and probe, its crashes and flaps, and whether its
 //! failure is confirmed.
 //!
 //! A failure is *confirmed* if a partition cannot explain it: the process has exited, or a majority has responded since.
@@ -26,6 +26,8 @@ pub(super) struct History(BTreeMap<Name, Record>);
 struct Record {
     /// Time of its last direct ack.
     acked: Option<Instant>,
+    /// Time at which its last probe of this node arrived.
+    probed: Option<Instant>,
     /// Epoch in which it was declared dead, until it returns.
     failed_in: Option<Epoch>,
     /// Its restarts that followed no leave.
@@ -67,10 +69,14 @@ impl History {
         }
     }
 
-    /// Samples the last ack. It may miss some, which only delays a confirmation.
+    /// Samples the last probes and the last ack. It may miss some acks, which only delays a confirmation.
     pub(super) fn observe(&mut self, seen: &Observation<'_>) {
         if let Some((member, time)) = seen.node.last_ack() {
             self.record(member.name()).acked = Some(time);
+        }
+        for (member, time) in seen.node.last_probers() {
+            let record = self.record(member.name());
+            record.probed = record.probed.max(Some(time));
         }
         self.0.retain(|name, _| seen.node.member(name.as_str()).is_some());
     }
@@ -78,6 +84,15 @@ impl History {
     /// Returns the time since the last direct ack of a member.
     pub(super) fn silence_of(&self, now: Instant, member: &Name) -> Option<Duration> {
         Some(now.since(self.0.get(member)?.acked?))
+    }
+
+    /// Returns the number of members whose probes have reached this node since a time.
+    pub(super) fn probers_since(&self, time: Instant) -> usize {
+        self.0.values().filter(|record| record.probed >= Some(time)).count()
+    }
+
+    pub(super) fn last_probe_by(&self, member: &Name) -> Option<Instant> {
+        self.0.get(member)?.probed
     }
 
     /// Whether a member was seen to run while it advertised its current address.

@@ -84,7 +84,7 @@ pub(crate) const ALL: [TroubleInfo; 29] = [
             TroubleKind::Unreachable,
             "unreachable",
             "other members cannot reach its advertised address",
-            "check its firewall, and its setting `advertise`",
+            "check its firewall, its setting `advertise`, and whether its host or link is overloaded",
         ),
     ),
     printed(info(

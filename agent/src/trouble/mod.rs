@@ -6,6 +6,7 @@
 //!
 //! A trouble states what was observed. It names a cause only if the node has tested it.
 
+mod accusations;
 mod diagnosis;
 mod evidence;
 mod history;
@@ -14,10 +15,12 @@ mod series;
 mod streams;
 
 use std::cmp;
+use std::collections::BTreeSet;
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use serde_json::{Value, json};
-use swim_core::{Fact, Name};
+use swim_core::{Fact, Member, Name};
 
 use crate::adapter::{Handle, is_own, own_name};
 use crate::departures::Departures;
@@ -98,10 +101,24 @@ impl Trouble {
     }
 }
 
-/// Returns a trouble for each of the lossy members, or one about the network if they are most of the `live` ones or
-/// `were_most` a short time ago.
-pub(crate) fn of_lossy_members(lossy: &[&str], live: usize, were_most: bool) -> Vec<Trouble> {
-    if 2 * lossy.len() > live || were_most && !lossy.is_empty() {
+fn host_of(member: &Member<'_>) -> Option<IpAddr> {
+    member.addr().as_ip().map(|addr| addr.ip())
+}
+
+/// Whether most of the live members are lossy, and not just those of one host among several. Each comes with its host, and with
+/// whether it is lossy.
+pub(crate) fn is_network_lossy<H: Ord>(live: impl Iterator<Item = (H, bool)>) -> bool {
+    let (lossy, healthy): (Vec<_>, Vec<_>) = live.partition(|(_, is_lossy)| *is_lossy);
+    if lossy.len() <= healthy.len() {
+        return false;
+    }
+    let hosts: BTreeSet<_> = lossy.iter().map(|(host, _)| host).collect();
+    hosts.len() > 1 || healthy.iter().all(|(host, _)| hosts.contains(host))
+}
+
+/// Returns a trouble for each of the lossy members, or one about the network.
+pub(crate) fn of_lossy_members(lossy: &[&str], live: usize, is_network: bool) -> Vec<Trouble> {
+    if is_network && !lossy.is_empty() {
         let cause = format!("{} of {live} are lossy", lossy.len());
         vec![Trouble::new(TroubleKind::LossyNetwork, NETWORK).because(cause)]
     } else {

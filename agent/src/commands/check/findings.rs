@@ -7,7 +7,7 @@ use super::cluster::{ClusterView, Presence, Voter};
 use crate::clock::skew;
 use crate::control::{RemoteTrouble, View, members};
 use crate::text::{abbreviate, printable};
-use crate::trouble::{EXITED, Trouble, TroubleKind, of_lossy_members};
+use crate::trouble::{EXITED, Trouble, TroubleKind, is_network_lossy, of_lossy_members};
 
 /// Number of digits that identify a key.
 const KEY_DIGITS: usize = 4;
@@ -298,7 +298,8 @@ fn lossy_members(cluster: &ClusterView) -> Vec<Finding> {
     if cluster.troubles().any(|(_, trouble)| trouble.known_kind() == Some(TroubleKind::LossyNetwork)) {
         return Vec::new();
     }
-    let troubles = of_lossy_members(&lossy, cluster.alive().count(), false);
+    let is_network = is_network_lossy(cluster.alive().map(|member| (member.addr, member.lossy)));
+    let troubles = of_lossy_members(&lossy, cluster.alive().count(), is_network);
     troubles
         .iter()
         .map(|trouble| Finding::note(&trouble.member, Kind::Trouble(trouble.kind), trouble.text()))
