@@ -1,9 +1,11 @@
-//! A sharded service for `.ci/lossy-hosts`, which appends the function `leave_when_lossy` of the manual.
+//! A sharded service for `.ci/lossy-hosts`, which appends the function `serve_unless_lossy` of the manual.
 //!
 //! `shards NAME ADDRESS SEED` serves keys. With the name `web`, it calls 60 keys every 5 s, and prints how many calls failed.
 
-use adapter_tokio::talk::{CallOptions, Dest, Topic, member};
-use adapter_tokio::{Error, Key};
+use std::time::Duration;
+
+use adapter_tokio::Key;
+use adapter_tokio::talk::{CallOptions, Dest, member};
 
 const GET: Topic<u32, u32> = Topic::new("shards/get");
 
@@ -14,10 +16,11 @@ async fn main() -> Result<(), Error> {
     let [_, name, address, seed] = &arguments[..] else { panic!("usage: shards NAME ADDRESS SEED") };
     let (cluster, _) = member("shop", name, Key::from_bytes([7; 32])).bind(address).join(seed).spawn()?;
     if name != "web" {
-        cluster.serve(&GET, 16, |key, _| std::future::ready(Ok(key)))?;
-        leave_when_lossy(&cluster).await;
-        println!("has left");
-        return Ok(());
+        let start = || {
+            println!("serves");
+            Ok(cluster.serve(&GET, 16, |key, _| std::future::ready(Ok(key)))?)
+        };
+        return serve_unless_lossy(&cluster, &GET, 2, start).await;
     }
     loop {
         tokio::time::sleep(Duration::from_secs(5)).await;

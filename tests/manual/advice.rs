@@ -375,67 +375,178 @@ mod shards {
 }
 
 mod lossy {
-    use adapter_tokio::Error;
-    use sim_kernel::{Host, Sim};
+    use std::time::Duration;
 
-    use super::{KEY, SECOND, SEED, sleep};
+    use sim_kernel::{Host, Sim};
+    use swim_core::Config;
+
+    use super::{KEY, SEED, sleep};
 
     example!("sharding/lossy");
 
-    async fn run(name: &str) -> Result<(), Error> {
+    const GET: Topic<u32, u32> = Topic::new("shards/get");
+    const MIN_SERVERS: usize = 3;
+
+    /// Serves with the recipe, and prints the number of servers when it changes.
+    async fn run(name: &str, config: Config) -> Result<(), Error> {
         tracing_subscriber::fmt().try_init().ok();
+        println!("started");
         let key: adapter_tokio::Key = KEY.parse().expect("a key");
-        let (cluster, _) = adapter_tokio::talk::member("shop", name, key).join(SEED).spawn()?;
-        leave_when_lossy(&cluster).await;
-        println!("has left");
-        Ok(())
+        let (cluster, _) =
+            adapter_tokio::talk::member("shop", name, key).config(config).join(SEED).spawn()?;
+        let start = || Ok(cluster.serve(&GET, 16, |key, _| std::future::ready(Ok(key)))?);
+        let print_servers = async {
+            let (mut changes, mut printed) = (cluster.watch(), 0);
+            while changes.next().await.is_some() {
+                let servers = cluster.serving(&GET).len();
+                if std::mem::replace(&mut printed, servers) != servers {
+                    println!("servers {servers}");
+                }
+            }
+        };
+        tokio::select! {
+            result = serve_unless_lossy(&cluster, &GET, MIN_SERVERS, start) => result,
+            () = print_servers => Ok(()),
+        }
     }
 
-    fn start(sim: &Sim) -> [Host; 4] {
-        let hosts = ["alice", "bob", "carol", "dave"].map(|name| {
-            sim.host(name, move || {
-                tokio::runtime::Builder::new_current_thread()
-                    .enable_all()
-                    .build()
-                    .unwrap()
-                    .block_on(run(name))
-            })
-        });
-        sleep(10 * SECOND);
-        hosts
+    /// Hosts whose supervisor restarts a program that fails. The first one never gets a fault of its own.
+    struct Servers<'a> {
+        sim: &'a Sim,
+        hosts: Vec<Host>,
+        interval: Duration,
     }
 
-    #[test]
-    fn the_member_that_loses_packets_warns_and_leaves_within_three_minutes() {
-        sim_kernel::run(0..1, |sim| {
-            let [others @ .., lossy] = start(sim);
-            // The link is down for 40 % of the time, in periods of irregular length.
-            for turn in 0..1_800 {
-                let period = SECOND / 1_000 * (50 + turn * 37 % 101);
-                for other in &others {
-                    sim.cut(&lossy, other);
+    impl<'a> Servers<'a> {
+        fn start(sim: &'a Sim, count: usize, config: fn() -> Config) -> Self {
+            let start = |&name: &&'static str| {
+                sim.build_host(name).restart_on_error().start(move || {
+                    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+                    runtime.block_on(run(name, config()))
+                })
+            };
+            let hosts = ["alice", "bob", "carol", "dave", "erin"][..count].iter().map(start).collect();
+            let servers = Self { sim, hosts, interval: config().probe_interval };
+            servers.wait(10);
+            servers
+        }
+
+        /// Times are in probe intervals.
+        fn wait(&self, intervals: u32) {
+            sleep(self.interval * intervals);
+        }
+
+        /// Takes the link of a host down for 40 % of the time, in periods of irregular length.
+        fn lose(&self, host: usize, intervals: u32) {
+            let others = || self.hosts[..host].iter().chain(&self.hosts[host + 1..]);
+            for turn in 0..10 * intervals {
+                let period = self.interval / 1_000 * (50 + turn * 37 % 101);
+                for other in others() {
+                    self.sim.cut(&self.hosts[host], other);
                 }
                 sleep(period * 2 / 5);
-                for other in &others {
-                    sim.mend(&lossy, other);
+                for other in others() {
+                    self.sim.mend(&self.hosts[host], other);
                 }
                 sleep(period * 3 / 5);
             }
-            let log = lossy.output();
-            assert!(log.matches("dave is lossy").count() == 1 && log.ends_with("has left\n"), "{log}");
-            assert!(others.iter().all(|other| !other.output().contains("is lossy")));
+        }
+
+        /// Returns the numbers of servers that the first host has seen since all were there.
+        fn history(&self) -> Vec<usize> {
+            let log = self.hosts[0].output();
+            let counts = log.lines().filter_map(|line| line.strip_prefix("servers ")?.parse().ok());
+            counts.skip_while(|count| *count < self.hosts.len()).collect()
+        }
+
+        fn count(&self, host: usize, text: &str) -> usize {
+            self.hosts[host].output().matches(text).count()
+        }
+    }
+
+    #[depth::large_test]
+    fn a_host_that_stays_lossy_gives_up_its_keys_without_a_restart_until_its_repair() {
+        for config in [Config::lan, Config::wan] {
+            sim_kernel::run(depth::seeds([1, 1, 5]), |sim| {
+                let servers = Servers::start(sim, 4, config);
+                servers.lose(3, 330);
+                assert_eq!(servers.history(), [4, 3]);
+                servers.lose(3, 180);
+                assert_eq!(servers.history(), [4, 3]);
+                servers.wait(150);
+                assert_eq!(servers.history(), [4, 3, 4]);
+                assert_eq!([0, 1, 2, 3].map(|host| servers.count(host, " is lossy")), [0, 0, 0, 1]);
+                assert_eq!(servers.count(3, "started"), 1);
+            });
+        }
+    }
+
+    #[depth::large_test]
+    fn a_paused_server_that_its_supervisor_restarts_pauses_again() {
+        sim_kernel::run(depth::seeds([1, 1, 5]), |sim| {
+            let servers = Servers::start(sim, 4, Config::lan);
+            servers.lose(3, 330);
+            servers.hosts[3].kill();
+            servers.hosts[3].power_on();
+            servers.lose(3, 360);
+            assert_eq!((servers.history(), servers.count(3, "started")), (vec![4, 3, 4, 3], 2));
         });
     }
 
-    #[test]
-    fn no_member_leaves_if_all_lose_packets() {
-        sim_kernel::run(0..1, |sim| {
-            let hosts = start(sim);
-            sim.set_loss(0.2);
-            sleep(240 * SECOND);
-            for log in hosts.iter().map(Host::output) {
-                assert!(log.contains("is lossy") && !log.contains("has left"), "{log}");
+    #[depth::large_test]
+    fn a_short_fault_moves_no_keys() {
+        for config in [Config::lan, Config::wan] {
+            sim_kernel::run(depth::seeds([1, 1, 10]), |sim| {
+                let servers = Servers::start(sim, 4, config);
+                servers.lose(3, 75);
+                servers.wait(300);
+                assert_eq!((servers.history(), servers.count(3, " is lossy")), (vec![4], 1));
+            });
+        }
+    }
+
+    #[depth::large_test]
+    fn all_serve_again_after_one_host_after_another_was_lossy() {
+        sim_kernel::run(depth::seeds([1, 1, 5]), |sim| {
+            let servers = Servers::start(sim, 5, Config::lan);
+            for host in 1..5 {
+                servers.lose(host, 75);
             }
+            servers.wait(150);
+            assert_eq!(servers.history(), [5]);
+            for host in 1..5 {
+                servers.lose(host, 330);
+            }
+            servers.wait(150);
+            assert_eq!(servers.history(), [5, 4, 5, 4, 5, 4, 5, 4, 5]);
         });
+    }
+
+    #[depth::large_test]
+    fn the_minimum_of_servers_stays_and_a_paused_one_replaces_one_that_fails() {
+        sim_kernel::run(depth::seeds([1, 1, 5]), |sim| {
+            let servers = Servers::start(sim, MIN_SERVERS + 1, Config::lan);
+            servers.lose(3, 330);
+            servers.hosts[2].power_off();
+            servers.lose(3, 360);
+            assert_eq!(servers.history(), [4, 3, 2, 3]);
+        });
+    }
+
+    #[depth::large_test]
+    fn all_keep_serving_if_the_whole_network_loses_packets_briefly_or_for_long() {
+        for (config, loss, time) in
+            [(Config::lan as fn() -> Config, 0.35, 45), (Config::lan, 0.2, 400), (Config::wan, 0.2, 400)]
+        {
+            sim_kernel::run(depth::seeds([1, 1, 5]), |sim| {
+                let servers = Servers::start(sim, 5, config);
+                sim.set_loss(loss);
+                servers.wait(time);
+                sim.set_loss(0.0);
+                servers.wait(300);
+                assert_eq!(servers.history(), [5]);
+                assert!((0..5).any(|host| servers.count(host, " is lossy") > 0));
+            });
+        }
     }
 }
