@@ -2,8 +2,8 @@
 //!
 //! A failure names its seed.
 
-mod operations;
 mod bad_hosts;
+mod operations;
 mod rollouts;
 mod scripts;
 

@@ -24,8 +24,8 @@
 //! | probe, check of a claim | ignored: they name their claim | ignored | ignored | time out |
 //! | confirmation of this node's leave, member tried for custody | kept ⁴ | kept | kept | kept |
 //!
-//! The rest is a single entry or a short list that later ones replace within seconds: the last sender and ack, awaited digests and
-//! pings, the member at a seed, rate limits, and the pings of the loss meter. Each use checks the entry against the table.
+//! The rest is a single entry or a short list that later ones replace within seconds: the last sender, ack, probers and accuser, awaited
+//! digests and pings, the member at a seed, rate limits, and the pings of the loss meter. Each use checks the entry against the table.
 //!
 //! ¹ They describe the host and its network, which a restart does not change. The next acks or some time correct them.
 //! ² On purpose, within their limits: see [`contact`](crate::contact) and [`LostAddresses`](crate::members::departed::LostAddresses).
@@ -58,6 +58,7 @@ impl Node {
             mismatches: _,
             accepted_links: _,
             payloads: _,
+            inbound: _,
             // Nothing about a member.
             refutation: _,
             handoff: _,
