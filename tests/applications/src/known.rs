@@ -2,9 +2,9 @@
 //!
 //! A switch names its trigger as narrowly as the applications can see it. `known/NAME.json` is a plan that shows the fault.
 
-use crate::history::{Call, Inbox, Item, Message, Place, Reply, Write};
+use crate::history::{Inbox, Item, Message, Place, Write};
 use crate::oracle::{Facts, Law, Subject, Violation};
-use crate::plan::{End, How, To, is_many};
+use crate::plan::{How, To};
 
 /// A known fault.
 pub struct Switch {
@@ -17,15 +17,11 @@ pub struct Switch {
 
 /// Recognises the subject of a violation.
 enum Trigger {
-    Inbox(fn(&Facts<'_>, &Inbox, &str) -> bool),
     /// It has to hold for as many messages as are unexplained.
     Message(fn(&Facts<'_>, &Inbox, &Message) -> bool),
     /// For two messages in the wrong order.
     Pair(fn(&Facts<'_>, &Inbox, [&Message; 2]) -> bool),
-    Call(fn(&Facts<'_>, &Call) -> bool),
     Write(fn(&Facts<'_>, &Write) -> bool),
-    /// For the sender, caller, writer or claimant, and the time at which it has acted.
-    Process(fn(&Facts<'_>, usize, f64) -> bool),
 }
 
 impl Switch {
@@ -37,9 +33,6 @@ impl Switch {
             return false;
         }
         match (&self.trigger, &violation.subject) {
-            (Trigger::Inbox(is), Subject::Messages { inbox, sender, .. }) => {
-                is(facts, &history.inboxes[*inbox], sender)
-            }
             (Trigger::Message(is), Subject::Messages { inbox, messages, unexplained, .. }) => {
                 let inbox = &history.inboxes[*inbox];
                 messages.iter().filter(|&&it| is(facts, inbox, &history.messages[it])).count() >= *unexplained
@@ -48,24 +41,7 @@ impl Switch {
                 let pair = [messages[0], messages[1]].map(|message| &history.messages[message]);
                 is(facts, &history.inboxes[*inbox], pair)
             }
-            (Trigger::Call(is), Subject::Call(call)) => is(facts, &history.calls[*call]),
             (Trigger::Write(is), Subject::Write { write, .. }) => is(facts, &history.writes[*write]),
-            (Trigger::Process(is), Subject::Messages { messages, unexplained, .. }) => {
-                let messages = messages.iter().map(|&message| &history.messages[message]);
-                messages.filter(|message| is(facts, message.process, message.began)).count() >= *unexplained
-            }
-            (Trigger::Process(is), Subject::Send(message)) => {
-                is(facts, history.messages[*message].process, history.messages[*message].began)
-            }
-            (Trigger::Process(is), Subject::Call(call)) => {
-                is(facts, history.calls[*call].process, history.calls[*call].began)
-            }
-            (Trigger::Process(is), Subject::Write { write, .. }) => {
-                is(facts, history.writes[*write].process, history.writes[*write].at)
-            }
-            (Trigger::Process(is), Subject::Claim(claim)) => {
-                is(facts, history.claims[*claim].process, history.claims[*claim].began)
-            }
             _ => false,
         }
     }
@@ -139,17 +115,6 @@ pub const SWITCHES: &[Switch] = &[
         }),
     },
     Switch {
-        name: "N10",
-        fault: "A handler that the end of `main` drops refuses its request, which is then not retried.",
-        laws: &[Law::Answered],
-        trigger: Trigger::Call(|facts, call| {
-            call.replies.iter().any(|reply| {
-                matches!(reply, Reply::Error { from: Some(member), kind, .. }
-                    if kind == "Refused" && facts.member(member).end == Some(End::Return))
-            })
-        }),
-    },
-    Switch {
         name: "N9",
         fault: "A flush succeeds at once if the member writes the same channel again meanwhile.",
         laws: &[Law::Durable],
@@ -166,41 +131,5 @@ pub const SWITCHES: &[Switch] = &[
                     })
                 })
         }),
-    },
-    Switch {
-        name: "C2",
-        fault: "`ask` takes the rejection by one of many members for the result.",
-        laws: &[Law::NotRun, Law::Answered],
-        trigger: Trigger::Call(|_, call| {
-            is_many(call.step.to.as_ref())
-                && !call.step.ask_many
-                && matches!(call.replies.as_slice(), [Reply::Error { may_have_run: false, .. }])
-        }),
-    },
-    Switch {
-        name: "C3",
-        fault: "A handler with `run_to_end` is dropped when its caller leaves.",
-        laws: &[Law::RunsToEnd],
-        trigger: Trigger::Call(|facts, call| !facts.stays(call.process)),
-    },
-    Switch {
-        name: "C4",
-        fault: "A stream of responses ends without an error when its own member has left.",
-        laws: &[Law::Response],
-        trigger: Trigger::Call(|facts, call| {
-            call.step.ask_many && call.end.is_some_and(|(at, _)| facts.ending(call.process) <= at)
-        }),
-    },
-    Switch {
-        name: "C6",
-        fault: "A cancellation overtakes its long request.",
-        laws: &[Law::Cancelled],
-        trigger: Trigger::Call(|_, call| call.step.bytes >= 50_000),
-    },
-    Switch {
-        name: "C7",
-        fault: "A replaced service returns when its successor ends.",
-        laws: &[Law::Replaced],
-        trigger: Trigger::Call(|facts, _| facts.history.inboxes.iter().any(|inbox| inbox.closed.is_some())),
     },
 ];
