@@ -8,6 +8,7 @@ use swim_codec::Name;
 
 use crate::event::{Event, Fact};
 use crate::members::registers::is_listed;
+use crate::members::registers::is_reserved;
 use crate::members::view::{Member, Peer};
 use crate::node::Node;
 
@@ -113,7 +114,7 @@ impl Roster {
             }
             Fact::Listed { member, key, value } => {
                 if let Some(entry) = self.members.get_mut(member)
-                    && !crate::is_reserved(key)
+                    && !is_reserved(key)
                 {
                     entry.update(key, value.as_ref());
                 }
