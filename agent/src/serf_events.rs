@@ -165,8 +165,12 @@ impl Coalescer {
                 }
             }
             Report::Event(event) => {
-                // It ends the burst, or it would overtake those events.
-                let mut due = self.take_events();
+                // It must not overtake an earlier event of its name. Other names keep waiting, so that they still coalesce.
+                let earlier = self.events.extract_if(.., |other| other.name == event.name);
+                let mut due: Vec<_> = earlier.map(SerfEvent::User).collect();
+                if self.events.is_empty() {
+                    self.event_burst = None;
+                }
                 due.push(SerfEvent::User(event.clone()));
                 return due;
             }
@@ -565,7 +569,19 @@ mod tests {
     }
 
     #[test]
-    fn an_event_without_coalescing_does_not_overtake_earlier_ones() {
+    fn an_event_without_coalescing_does_not_end_the_burst_of_another_name() {
+        let mut coalescer = Coalescer::default();
+        for time in [1, 3] {
+            coalescer.add(&event("deploy", &format!("v{time}"), time), SECOND);
+            let order =
+                UserEvent { name: "order".into(), payload: Vec::new(), coalesce: false, time: time + 1 };
+            assert_eq!(words(&coalescer.add(&Report::Event(order), SECOND)), ["order "]);
+        }
+        assert_eq!(words(&coalescer.take_due(SECOND * 2)), ["deploy v3"]);
+    }
+
+    #[test]
+    fn an_event_without_coalescing_does_not_overtake_earlier_ones_of_its_name() {
         let mut coalescer = Coalescer::default();
         for earlier in [event("deploy", "v1", 1), event("deploy", "v2", 2)] {
             coalescer.add(&earlier, SECOND);
