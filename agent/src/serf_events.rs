@@ -80,9 +80,12 @@ impl Item for SerfEvent {
     }
 }
 
+/// Maximum number of reports that wait to be converted. A join brings one for each tag of each member, all at once.
+const REPORTS_MAX: usize = 8_192;
+
 /// Starts converting the reports of a feed, until that ends.
 pub(crate) fn start(feed: &Feed, clock: Clock) -> Hub<SerfEvent> {
-    let (events, reports) = (Hub::default(), feed.subscribe());
+    let (events, reports) = (Hub::default(), feed.subscribe_with_room(REPORTS_MAX));
     let publisher = events.clone();
     tasks::spawn(async move { convert(&publisher, &reports, clock).await }).detach();
     events
@@ -566,6 +569,26 @@ mod tests {
         let each = UserEvent { name: "order".into(), payload: Vec::new(), coalesce: false, time: 1 };
         let now = Coalescer::default().add(&Report::Event(each), SECOND);
         assert_eq!(words(&now), ["order "]);
+    }
+
+    #[test]
+    fn no_join_is_lost_if_the_tags_of_a_cluster_arrive_before_their_task_runs() {
+        let feed = Feed::default();
+        let events = start(&feed, Clock::start()).subscribe(usize::MAX, None, |_| true);
+        for name in (0..100).map(|number| number.to_string()) {
+            feed.publish(joined(&name));
+            (0..40).for_each(|_| feed.publish(updated(&name)));
+        }
+        feed.end();
+        tasks::start().expect("a thread");
+        let mut joins = 0;
+        while let Some(received) = smol::block_on(events.next()) {
+            let Received::Item(event) = received else { panic!("{received:?}") };
+            if let SerfEvent::Members { change: Change::Join, members } = &*event {
+                joins += members.len();
+            }
+        }
+        assert_eq!(joins, 100);
     }
 
     #[test]

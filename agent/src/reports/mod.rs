@@ -74,7 +74,12 @@ impl Item for Report {}
 impl Feed {
     /// Returns all reports from now on, except lines of the log.
     pub(crate) fn subscribe(&self) -> Arc<Queue<Report>> {
-        self.hub.subscribe(QUEUE_MAX, Some(Loss::Internal), |report| !matches!(report, Report::Log(_)))
+        self.subscribe_with_room(QUEUE_MAX)
+    }
+
+    /// Like [`subscribe`](Self::subscribe), with another maximum of waiting reports.
+    pub(crate) fn subscribe_with_room(&self, waiting_max: usize) -> Arc<Queue<Report>> {
+        self.hub.subscribe(waiting_max, Some(Loss::Internal), |report| !matches!(report, Report::Log(_)))
     }
 
     /// Returns the last lines of the log from this level on, and then new ones.
