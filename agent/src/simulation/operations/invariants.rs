@@ -9,7 +9,7 @@ use swim_core::Node;
 
 use super::process::{Lent, Process};
 use super::world::World;
-use super::{ROLE, Stop};
+use super::{MODE, ROLE, Stop};
 use crate::config::Settings;
 use crate::credentials::fingerprints;
 use crate::files::with_suffix;
@@ -100,6 +100,16 @@ impl World<'_> {
         let is_healthy = self.hosts[host].is_healthy;
         self.with(host, |node, process| process.run_checks(node, is_healthy));
         Configuration::of(self.node(host))
+    }
+}
+
+impl World<'_> {
+    /// Checks the tag that a command has just set, and its channel.
+    pub(super) fn check_mode(&self, host: usize, value: &str) -> Result<(), String> {
+        let (node, value) = (self.node(host), Some(value.as_bytes()));
+        let tag = node.local().listed_registers().find(|(key, _)| *key == MODE).map(|(_, tag)| tag);
+        expect_equal("the tag is", &tag, &value)?;
+        expect_equal("the channel is", &node.channel("mode").map(|channel| channel.value), &value)
     }
 }
 

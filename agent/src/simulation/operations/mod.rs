@@ -226,7 +226,11 @@ fn random_sequences_of_an_operators_actions_keep_the_invariants() {
 /// Plays actions for the first of three hosts.
 #[track_caller]
 fn play(actions: &[Action]) {
-    let steps = actions.iter().map(|action| (0, *action)).collect();
+    play_steps(actions.iter().map(|action| (0, *action)).collect());
+}
+
+#[track_caller]
+fn play_steps(steps: Vec<Step>) {
     let sequence = Sequence { seed: 1, hosts: 3, has_identities: true, steps };
     assert_eq!(sequence.play(&Credentials::new()), Ok(()));
 }
@@ -246,4 +250,12 @@ fn the_maintenance_of_a_failed_member_covers_only_that_failure() {
 fn a_result_of_a_check_replaces_a_tag_from_a_command_for_good() {
     let [add, remove] = [true, false].map(|has_check| Action::Edit(Edit::Check(has_check)));
     play(&[Action::Set(WEB, Some("8080")), add, remove, Action::Start]);
+}
+
+#[test]
+fn setting_a_tag_again_sets_its_channel_after_the_write_of_another_member() {
+    let set = (0, Action::Set(MODE, Some("normal")));
+    for write in [Some("read-only"), None] {
+        play_steps(vec![set, (1, Action::State(write)), set, set]);
+    }
 }

@@ -12,7 +12,7 @@ use tempfile::TempDir;
 
 use super::files::{Credentials, SettingsFile, key, member, new_folder};
 use super::process::{Lent, Process};
-use super::{Action, Pace, ROLE, Stop};
+use super::{Action, MODE, Pace, ROLE, Stop};
 use crate::adapter::NodeAccess as _;
 use crate::control::changes;
 use crate::credentials::read_key;
@@ -111,6 +111,9 @@ impl<'a> World<'a> {
                 self.set_tag(host, key, value)?;
                 if key == ROLE {
                     self.hosts[host].role = value.map(Into::into);
+                }
+                if let (MODE, Some(value)) = (key, value) {
+                    self.check_mode(host, value)?;
                 }
                 self.check_restart(host)?;
             }
