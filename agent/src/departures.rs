@@ -139,10 +139,12 @@ impl Departures {
     /// Removes a member, and returns the event for subscribers. A member that is still considered alive, such as one
     /// that was killed a moment ago, is removed once it is [declared dead](Self::on_failed).
     pub(crate) fn remove(&self, node: &Node, name: &str, prune: bool) -> Option<Fact> {
-        self.retain_inherited(|failure, _| failure.name.as_str() != name);
-        let peer = node.member(name)?.to_peer();
-        let before = self.status_of(&peer)?;
         let removal = if prune { Removal::Pruned } else { Removal::Left };
+        let inherited = self.inherited_entry(name);
+        self.retain_inherited(|failure, _| failure.name.as_str() != name);
+        let Some(member) = node.member(name) else { return Some(removal.fact(inherited?.peer)) };
+        let peer = member.to_peer();
+        let before = self.status_of(&peer)?;
         let is_gone = matches!(peer.state, State::Dead | State::Left);
         if is_gone && !prune && before != Status::Failed {
             return None;
@@ -240,11 +242,11 @@ impl Departures {
     }
 
     /// Returns a member whose failure only peers have seen. Its epoch and incarnation are unknown.
-    pub(crate) fn inherited_entry(&self, name: &Name) -> Option<Entry> {
+    pub(crate) fn inherited_entry(&self, name: &str) -> Option<Entry> {
         let all = self.inherited.lock();
         let (Inherited { failure, registers }, _) = all.get(name)?;
         let peer = Peer {
-            name: name.clone(),
+            name: failure.name.clone(),
             addr: failure.addr.unwrap_or(UNIX_SOCKET).into(),
             epoch: Epoch::default(),
             incarnation: Incarnation::default(),

@@ -213,8 +213,10 @@ impl Coalescer {
             _ => return,
         };
         let member = match fact {
-            // The node no longer knows its registers.
-            Fact::Forgotten { member } => self.published.get(member).map(|(_, member)| member.clone()),
+            // The node no longer knows its registers, unless an operator has pruned it.
+            Fact::Forgotten { member: name } => {
+                self.published.get(name).map(|(_, published)| published).or(member.as_ref()).cloned()
+            }
             _ => member.clone(),
         };
         let Some(member) = member else { return };
@@ -291,8 +293,8 @@ impl Coalescer {
                 }
             }
         }
-        // A member that has left and returned is in two groups, of which the one for the leave is first.
-        groups.sort_by_key(|(change, _)| is_present(*change));
+        // A member that has departed, and has then returned or been pruned, is in two groups. Its departure is first.
+        groups.sort_by_key(|(change, _)| (is_present(*change), *change == Change::Reap));
         groups.into_iter().map(|(change, members)| SerfEvent::Members { change, members }).collect()
     }
 
@@ -315,6 +317,10 @@ impl Coalescer {
                     (change, Entry { peer: before.peer, registers: ended.registers }),
                     (Change::Join, member),
                 ]
+            }
+            // An operator has pruned it right after its departure, which is the event that most scripts handle.
+            Some((published, before)) if is_present(published) && last == Change::Reap => {
+                vec![end.unwrap_or((Change::Failed, before)), (Change::Reap, member)]
             }
             Some((published, _)) if published == last => Vec::new(),
             _ => vec![(last, member)],
@@ -485,6 +491,18 @@ mod tests {
         assert_eq!(coalesced(&mut coalescer, &[joined("a"), failed("a")]), [""; 0]);
     }
 
+    #[test]
+    fn a_member_that_is_pruned_in_the_burst_of_its_departure_departs_first() {
+        let mut coalescer = Coalescer::default();
+        let pruned = |name| report(name, |peer| Fact::Forgotten { member: peer.name });
+        coalesced(&mut coalescer, &[failed("a"), joined("b"), joined("c")]);
+        let left = report("c", |member| Fact::Left { member });
+        assert_eq!(
+            coalesced(&mut coalescer, &[pruned("a"), failed("b"), pruned("b"), left, pruned("c")]),
+            ["member-failed b", "member-leave c", "member-reap a b c"]
+        );
+    }
+
     /// Moves the member to another address.
     fn moved(report: Report) -> Report {
         let Report::Membership(Membership { fact, member: Some(mut member) }) = report else { return report };
@@ -549,6 +567,26 @@ mod tests {
     }
 
     #[test]
+    fn no_join_is_lost_if_the_tags_of_a_cluster_arrive_before_their_task_runs() {
+        let feed = Feed::default();
+        let events = start(&feed, Clock::start()).subscribe(usize::MAX, None, |_| true);
+        for name in (0..100).map(|number| number.to_string()) {
+            feed.publish(joined(&name));
+            (0..40).for_each(|_| feed.publish(updated(&name)));
+        }
+        feed.end();
+        tasks::start().expect("a thread");
+        let mut joins = 0;
+        while let Some(received) = smol::block_on(events.next()) {
+            let Received::Item(event) = received else { panic!("{received:?}") };
+            if let SerfEvent::Members { change: Change::Join, members } = &*event {
+                joins += members.len();
+            }
+        }
+        assert_eq!(joins, 100);
+    }
+
+    #[test]
     fn a_burst_ends_after_three_seconds_at_the_latest() {
         let mut coalescer = Coalescer::default();
         for number in 0..5_u32 {
@@ -569,26 +607,6 @@ mod tests {
         let each = UserEvent { name: "order".into(), payload: Vec::new(), coalesce: false, time: 1 };
         let now = Coalescer::default().add(&Report::Event(each), SECOND);
         assert_eq!(words(&now), ["order "]);
-    }
-
-    #[test]
-    fn no_join_is_lost_if_the_tags_of_a_cluster_arrive_before_their_task_runs() {
-        let feed = Feed::default();
-        let events = start(&feed, Clock::start()).subscribe(usize::MAX, None, |_| true);
-        for name in (0..100).map(|number| number.to_string()) {
-            feed.publish(joined(&name));
-            (0..40).for_each(|_| feed.publish(updated(&name)));
-        }
-        feed.end();
-        tasks::start().expect("a thread");
-        let mut joins = 0;
-        while let Some(received) = smol::block_on(events.next()) {
-            let Received::Item(event) = received else { panic!("{received:?}") };
-            if let SerfEvent::Members { change: Change::Join, members } = &*event {
-                joins += members.len();
-            }
-        }
-        assert_eq!(joins, 100);
     }
 
     #[test]

@@ -36,8 +36,9 @@ pub(crate) fn force_leave(
         handle.with(|talk, now| talk.dismiss(now, member.id()));
     }
     handle.with_node(|node| {
-        let fact = departures.remove(node, name, prune)?;
-        Some(Membership { fact, member: entry(node, name) })
+        // Before the removal, which drops an inherited failure.
+        let member = entry(node, name).or_else(|| departures.inherited_entry(name));
+        Some(Membership { fact: departures.remove(node, name, prune)?, member })
     })
 }
 

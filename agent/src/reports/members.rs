@@ -42,7 +42,7 @@ impl MemberReports {
         if let (Fact::Banned { member: name }, None) = (&fact, &member) {
             member = handle
                 .with_node(|node| entry(node, name.as_str()))
-                .or_else(|| departures.inherited_entry(name));
+                .or_else(|| departures.inherited_entry(name.as_str()));
         }
         let mut reports = vec![Membership { fact, member: member.clone() }];
         // An operator may have removed the member before it was declared dead.

@@ -4,7 +4,6 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 
-use serf_rpc::Change;
 use swim_core::Node;
 
 use super::process::{Lent, Process};
@@ -162,12 +161,9 @@ impl World<'_> {
         let members: BTreeMap<_, _> =
             self.running().into_iter().map(|it| (name(it), tags(self.node(it)))).collect();
         expect_equal(&format!("a quick script on n{host} has"), &quick_script.members, &members)?;
-        for member in &self.hosts[host].banned_members {
-            let is_ban = |(change, names): &(Change, BTreeSet<String>)| {
-                *change == Change::Banned && names.contains(member)
-            };
-            if !quick_script.history.iter().any(is_ban) {
-                return Err(format!("no handler on n{host} runs for the ban of {member}"));
+        for (due, member) in &self.hosts[host].due_events {
+            if !quick_script.history.iter().any(|(change, names)| change == due && names.contains(member)) {
+                return Err(format!("no handler on n{host} runs for {} of {member}", due.as_str()));
             }
         }
         if script.is_idle() {

@@ -70,7 +70,9 @@ enum Stop {
     PowerOff,
     Pause,
     /// A pause with a `swim force-leave` before any member has noticed it.
-    RemovedPause,
+    RemovedPause {
+        prune: bool,
+    },
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -140,7 +142,8 @@ fn random_actions(rng: &mut Rng, subject: usize) -> Vec<Action> {
     let [role, mode, port] = [["web", "db"], ["normal", "read-only"], ["8080", "9090"]]
         .map(|values| rng.chance(0.8).then(|| values[rng.index(2)]));
     let mistake = [Mistake::Value, Mistake::KeyFile, Mistake::BanFile, Mistake::TooManyTags][rng.index(4)];
-    let stops = [Stop::Leave, Stop::Kill, Stop::Kill, Stop::PowerOff, Stop::Pause, Stop::RemovedPause];
+    let removed_pause = Stop::RemovedPause { prune: !is_on };
+    let stops = [Stop::Leave, Stop::Kill, Stop::Kill, Stop::PowerOff, Stop::Pause, removed_pause];
     let (stop, kill) = (Action::Stop(stops[rng.index(stops.len())]), Action::Stop(Stop::Kill));
     let edit = |key, value| Action::Edit(Edit::Tag(key, value));
     let choices: &[&[Action]] = match subject {
@@ -237,7 +240,23 @@ fn play_steps(steps: Vec<Step>) {
 
 #[test]
 fn a_member_that_is_removed_before_its_failure_counts_as_left_until_it_resumes() {
-    play(&[Action::Stop(Stop::RemovedPause), Action::Start, Action::Stop(Stop::Kill)]);
+    play(&[Action::Stop(Stop::RemovedPause { prune: false }), Action::Start, Action::Stop(Stop::Kill)]);
+}
+
+#[test]
+fn a_script_sees_the_failure_of_a_member_that_was_pruned_before_it() {
+    play(&[Action::Stop(Stop::RemovedPause { prune: true })]);
+}
+
+#[test]
+fn a_script_sees_the_removal_of_a_member_that_failed_before_its_node_started() {
+    for prune in [false, true] {
+        play_steps(vec![
+            (0, Action::Stop(Stop::Kill)),
+            (1, Action::Start),
+            (0, Action::ForceLeave { prune }),
+        ]);
+    }
 }
 
 #[test]

@@ -225,6 +225,8 @@ impl Script {
                     let tags = line.trim_end_matches('\n').split('\t').nth(3).expect("four columns");
                     match change {
                         Change::Join | Change::Update => self.members.insert(name, tags.into()),
+                        // Few scripts handle it, so a failure or a leave has to come first.
+                        Change::Reap => None,
                         _ => self.members.remove(&name),
                     };
                 }

@@ -4,7 +4,7 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use serf_rpc::Tags;
+use serf_rpc::{Change, Tags};
 use sim::{Cluster, Kernel, NodeId, Seed};
 use swim_core::{Instant, Node, State};
 use swim_talk::Talk;
@@ -51,8 +51,8 @@ pub(super) struct Host {
     pub(super) is_in_maintenance: bool,
     /// The hosts that have put it into maintenance, and whether that was during its current outage.
     pub(super) maintainers: BTreeMap<usize, bool>,
-    /// The members for whose ban its handler has to run.
-    pub(super) banned_members: BTreeSet<String>,
+    /// The bans and removals of members for which its handler has to run.
+    pub(super) due_events: Vec<(Change, String)>,
 }
 
 pub(super) struct Outage {
@@ -90,7 +90,7 @@ impl<'a> World<'a> {
             role: None,
             is_in_maintenance: false,
             maintainers: BTreeMap::new(),
-            banned_members: BTreeSet::new(),
+            due_events: Vec::new(),
         });
         let hosts = hosts.collect();
         let mut world = Self { cluster, hosts, credentials, has_identities, folder, ticks: 0 };
@@ -224,6 +224,11 @@ impl<'a> World<'a> {
 
     fn force_leave(&mut self, host: usize, prune: bool) {
         for other in self.running() {
+            let failures = self.process(other).departures.failures(self.node(other), self.now());
+            if failures.iter().any(|failure| failure.name == member(host)) {
+                let change = if prune { Change::Reap } else { Change::Leave };
+                self.hosts[other].due_events.push((change, name(host)));
+            }
             self.with(other, |node, process| {
                 if let Some(left) = changes::force_leave(node, &process.departures, &name(host), prune) {
                     process.report(node.now, left);
@@ -245,7 +250,7 @@ impl<'a> World<'a> {
             if node.member(&name(host)).is_some()
                 || inherited.iter().any(|it| it.failure.name == member(host))
             {
-                self.hosts[other].banned_members.insert(name(host));
+                self.hosts[other].due_events.push((Change::Banned, name(host)));
             }
         }
         let ban = self.credentials.ban(host, self.hosts[host].bans);
@@ -271,7 +276,7 @@ impl<'a> World<'a> {
                 |cluster: &Cluster<Talk>| cluster.machines().get(id).is_some_and(|it| it.node().has_left());
             self.cluster.run_until(self.now() + AGREEMENT, has_left);
         }
-        let is_pause = matches!(stop, Stop::Pause | Stop::RemovedPause);
+        let is_pause = matches!(stop, Stop::Pause | Stop::RemovedPause { .. });
         if is_pause {
             self.cluster.pause(id);
         } else {
@@ -284,18 +289,18 @@ impl<'a> World<'a> {
         self.hosts[host].outage =
             Some(Outage { stop, is_removed: false, is_banned: false, knows_ban: false, witnesses });
         self.hosts[host].outages += 1;
-        if stop == Stop::RemovedPause {
-            self.force_leave(host, false);
+        if let Stop::RemovedPause { prune } = stop {
+            self.force_leave(host, prune);
         }
     }
 
     fn end_process(&mut self, host: usize, stop: Stop) {
-        let Host { id, process, banned_members, .. } = &mut self.hosts[host];
+        let Host { id, process, due_events, .. } = &mut self.hosts[host];
         let talk = if stop == Stop::PowerOff { self.cluster.vanish(*id) } else { self.cluster.crash(*id) };
         if let (Some(talk), Some(mut process)) = (talk, process.take()) {
             process.state.write_initial(talk.node()).expect("a writable state");
         }
-        banned_members.clear();
+        due_events.clear();
     }
 
     /// Lets a host rejoin. It asks `peer` for the failed members.
