@@ -92,6 +92,10 @@ fn begin(args: &Args, maintenance: &Maintenance) -> Result<(), Problem> {
         }
     }
     node.tags(&[(register(args), maintenance.to_string())], &[]).map_err(failed)?;
+    print_maintenance(args, maintenance)
+}
+
+fn print_maintenance(args: &Args, maintenance: &Maintenance) -> Result<(), Problem> {
     let end = maintenance.end();
     args.client.print(
         || format!("in maintenance until {end}"),
@@ -114,24 +118,36 @@ fn clock_difference(node: &mut Connection) -> Result<Option<Skew>, Problem> {
 fn end(args: &Args) -> Result<(), Problem> {
     let (mut node, register) = (args.client.connect()?, register(args));
     let stats = node.stats().map_err(failed)?;
-    if stats.get("tags").is_some_and(|tags| !tags.contains_key(&register)) {
-        let members = members::list(&mut node, &MembersFiltered::default())?;
-        let publishes =
-            |member: &&Member| member.status == Status::Alive && member.tags.contains_key(&register);
-        match members.iter().find(publishes).filter(|_| args.member.is_some()) {
-            Some(other) => {
-                let name = printable(&other.name);
-                let why = format!("{name} has started this maintenance; run this command on its host");
-                return Err(Problem::failed(why));
-            }
-            None => {
-                let name = args.member.as_deref().map_or_else(|| "the node".into(), printable);
-                warn(&format!("{name} was not in maintenance"));
-            }
-        }
-    }
+    let has_started = stats.get("tags").is_none_or(|tags| tags.contains_key(&register));
     node.tags(&[], &[register]).map_err(failed)?;
+    if let Some(name) = &args.member
+        && let Some((starter, maintenance)) = find_remaining(&mut node, name)?
+    {
+        let starter = printable(&starter);
+        let command = if starter == printable(name) { "`swim maintenance off`" } else { "this command" };
+        if !has_started {
+            return Err(Problem::failed(format!(
+                "{starter} has started this maintenance; run {command} on its host"
+            )));
+        }
+        warn(&format!("{starter} has started a maintenance, too; run {command} on its host"));
+        return print_maintenance(args, &maintenance);
+    }
+    if !has_started {
+        let name = args.member.as_deref().map_or_else(|| "the node".into(), printable);
+        warn(&format!("{name} was not in maintenance"));
+    }
     args.client.print(|| "not in maintenance".into(), || json!({"until": null}))
+}
+
+/// Returns the maintenance in which a member still is, and a member that has started one for it.
+fn find_remaining(node: &mut Connection, name: &str) -> Result<Option<(String, Maintenance)>, Problem> {
+    let cluster = ClusterView::new(members::list(node, &MembersFiltered::default())?, clock::today());
+    let Some(maintenance) = cluster.in_maintenance().remove(name) else { return Ok(None) };
+    let register = maintenance_of(name);
+    let publishes = |member: &&Member| member.status == Status::Alive && member.tags.contains_key(&register);
+    let starter = cluster.members.values().find(publishes).map_or(name, |member| &member.name);
+    Ok(Some((starter.into(), maintenance)))
 }
 
 fn list(args: &Args) -> Result<(), Problem> {

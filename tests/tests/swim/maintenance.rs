@@ -111,6 +111,34 @@ fn a_failed_host_can_be_put_into_maintenance_by_another_member() {
 }
 
 #[test]
+fn a_maintenance_lasts_until_the_latest_end_that_any_member_has_set() {
+    let [mut alice, bob, mut carol] =
+        Swim::cluster([("alice", "--plain"), ("bob", "--plain"), ("carol", "--plain")]);
+    let end_of = |output: String| output.strip_prefix("in maintenance until ").expect("the end").to_owned();
+    let own_end = end_of(bob.output("maintenance 2h"));
+    for node in [&mut alice, &mut carol] {
+        node.wait_for("updated", |event| event["key"] == "maintenance");
+    }
+    assert!(alice.command("maintenance off --member bob").refused(1).contains("bob has started"));
+    bob.crash();
+    for node in [&mut alice, &mut carol] {
+        node.wait_for_member("failed", "bob");
+    }
+    let latest_end = end_of(carol.output("maintenance 5h --member bob"));
+    alice.wait_for("updated", |event| event["key"] == "maintenance/bob");
+    alice.output("maintenance 3h --member bob");
+    assert!(alice.output("maintenance").contains(&latest_end));
+
+    let ended = alice.command("maintenance off --member bob").success();
+    assert!(ended.stderr.contains("carol has started"), "{}", ended.stderr);
+    assert_eq!(end_of(ended.lines.concat()), latest_end);
+    assert!(eventually(|| !carol.output("members --name alice").contains("maintenance/bob")));
+    let ended = carol.command("maintenance off --member bob").success();
+    assert!(ended.stderr.contains("bob has started"), "{}", ended.stderr);
+    assert_eq!(end_of(ended.lines.concat()), own_end);
+}
+
+#[test]
 fn an_invalid_maintenance_is_refused_with_advice() {
     for (args, why) in [
         (&["soon"][..], "expected a time such as 30min, 2h or 1day, or off"),

@@ -138,7 +138,10 @@ impl ClusterView {
         let all = by_others
             .chain(own)
             .filter_map(|(member, value)| Some((&*member.name, Maintenance::read(value)?)));
-        all.filter(|(_, maintenance)| self.date < maintenance.until).collect()
+        let mut in_force: Vec<_> = all.filter(|(_, maintenance)| self.date < maintenance.until).collect();
+        // Of several for one member, the map keeps the last.
+        in_force.sort_by_key(|(_, maintenance)| maintenance.until);
+        in_force.into_iter().collect()
     }
 
     /// Returns the members that have not left.
