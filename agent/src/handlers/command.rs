@@ -1,7 +1,7 @@
 //! The input and the result of a handler's command. The input is that of Serf's event handlers.
 
 use std::io::{self, PipeReader, PipeWriter};
-use std::process::{Command, ExitStatus, Stdio};
+use std::process::{Command, ExitStatus};
 
 use serde_json::{Value, json};
 use serf_rpc::Change;
@@ -82,7 +82,7 @@ impl CommandInput {
         Self { event, environment, stdin, ..Self::default() }
     }
 
-    /// Sets the environment and the pipes of a shell. Returns the pipe with its output and its errors.
+    /// Sets the environment and the outputs of a shell. Returns the pipe with its output and its errors.
     pub(super) fn connect(&self, shell: &mut Command) -> io::Result<PipeReader> {
         let (output, writer) = io::pipe()?;
         for name in PRIVATE {
@@ -90,7 +90,7 @@ impl CommandInput {
         }
         shell.envs(self.environment.iter().map(|(name, value)| (name, value)));
         let errors = self.errors.as_ref().unwrap_or(&writer).try_clone()?;
-        shell.stdin(Stdio::piped()).stdout(writer).stderr(errors);
+        shell.stdout(writer).stderr(errors);
         Ok(output)
     }
 }

@@ -5,10 +5,10 @@
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::io::{self, ErrorKind, PipeReader, Read, Write};
+use std::io::{self, ErrorKind, PipeReader, PipeWriter, Read, Write};
 use std::os::fd::AsFd;
 use std::os::unix::process::CommandExt;
-use std::process::{self, Child, ChildStdin, Command};
+use std::process::{self, Child, Command};
 use std::time::Duration;
 
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
@@ -59,14 +59,10 @@ pub(crate) fn run(
     is_cancelled: impl Fn() -> bool,
 ) -> io::Result<CommandResult> {
     let deadline = clock.now().saturating_add(timeout);
-    let (mut output, mut child) = start(command, input)?;
+    let Started { mut child, mut stdin, mut unread, mut output } = start(command, input)?;
     fcntl_setfl(&output, OFlags::NONBLOCK)?;
-    let mut stdin = child.0.stdin.take();
-    if let Some(stdin) = &stdin {
-        fcntl_setfl(stdin, OFlags::NONBLOCK)?;
-    }
     let mut written = CommandOutput::new(output_max);
-    let (mut unread, mut is_open) = (&*input.stdin, true);
+    let mut is_open = true;
     let mut interval = Duration::from_millis(1);
     loop {
         unread = write_input(&mut stdin, unread);
@@ -97,16 +93,31 @@ pub(crate) fn run(
     }
 }
 
-/// Starts a shell in its own process group. Returns its output and the process. The shell's `Command` is dropped here:
-/// it holds the writing end of the pipe, which would stay open.
-fn start(command: &str, input: &CommandInput) -> io::Result<(PipeReader, OwnChild)> {
+struct Started<'a> {
+    child: OwnChild,
+    /// `None` once the input is written.
+    stdin: Option<PipeWriter>,
+    /// The input that did not fit into the pipe.
+    unread: &'a [u8],
+    output: PipeReader,
+}
+
+/// Starts a shell in its own process group. The shell's `Command` is dropped here: it holds the other ends of the pipes, which
+/// would stay open.
+fn start<'a>(command: &str, input: &'a CommandInput) -> io::Result<Started<'a>> {
     let mut shell = Command::new("/bin/sh");
-    shell.args(["-c", command]).process_group(0);
-    Ok((input.connect(&mut shell)?, OwnChild::start(&mut shell)?))
+    let output = input.connect(&mut shell)?;
+    let (reader, writer) = io::pipe()?;
+    fcntl_setfl(&writer, OFlags::NONBLOCK)?;
+    let mut stdin = Some(writer);
+    // Before the start, because a node that has left may exit right after it.
+    let unread = write_input(&mut stdin, &input.stdin);
+    let child = OwnChild::start(shell.args(["-c", command]).stdin(reader).process_group(0))?;
+    Ok(Started { child, stdin, unread, output })
 }
 
 /// Writes as much as the pipe accepts, and returns the rest. Closes the pipe after the last byte.
-fn write_input<'a>(stdin: &mut Option<ChildStdin>, input: &'a [u8]) -> &'a [u8] {
+fn write_input<'a>(stdin: &mut Option<PipeWriter>, input: &'a [u8]) -> &'a [u8] {
     let Some(pipe) = stdin else { return &[] };
     let rest = match pipe.write(input) {
         Ok(len) => &input[len..],
@@ -215,6 +226,15 @@ mod tests {
         assert!(matches!(outcome, CommandOutcome::Exited(status) if status.code() == Some(3)));
         assert_eq!(String::from_utf8_lossy(&output).trim_start(), "1048576\n$(echo no) `echo no`\n");
         assert!(!is_truncated);
+    }
+
+    #[test]
+    fn a_command_gets_its_input_if_the_node_exits_right_after_its_start() {
+        let input = CommandInput { stdin: b"alice\n".into(), ..CommandInput::default() };
+        let Started { mut child, stdin, output, .. } = start("cat", &input).expect("a shell");
+        drop(stdin);
+        assert_eq!(io::read_to_string(output).expect("text"), "alice\n");
+        child.0.wait().expect("it exits");
     }
 
     #[test]

@@ -54,7 +54,7 @@ pub(crate) fn run(
 fn start(command: &str, input: &CommandInput) -> io::Result<(PipeReader, Child)> {
     let mut shell = Command::new("cmd");
     // With `/S`, `cmd` removes only the outer quotes.
-    shell.args(["/D", "/S", "/C"]).raw_arg(format!("\"{command}\""));
+    shell.args(["/D", "/S", "/C"]).raw_arg(format!("\"{command}\"")).stdin(Stdio::piped());
     Ok((input.connect(&mut shell)?, shell.spawn()?))
 }
 
