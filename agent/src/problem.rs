@@ -1,8 +1,13 @@
 //! Output for the user of the program: errors that end it, warnings, and results of commands.
 
+use std::convert::Infallible;
 use std::io::{self, Stdout, Write};
 use std::process::ExitCode;
 use std::sync::OnceLock;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::mpsc::{self, Receiver, SyncSender};
+use std::thread;
+use std::time::Duration;
 
 use anstream::AutoStream;
 use anstyle::{AnsiColor, Style};
@@ -11,7 +16,9 @@ use swim_driver::internal::StateError;
 
 use crate::clock::{Clock, today};
 use crate::json;
+use crate::sync::Mutex;
 use crate::system::Priority;
+use crate::text::count;
 
 /// Error that ends the program. The text includes a remedy.
 #[derive(Debug, thiserror::Error)]
@@ -56,6 +63,8 @@ impl Problem {
             Self::Status(code, None) => return ExitCode::from(*code),
             Self::OutputClosed => return ExitCode::SUCCESS,
         };
+        // The process exits next, so this line must not wait in the queue.
+        flush_messages();
         print_message(Priority::Error, &self.to_string());
         ExitCode::from(code)
     }
@@ -114,8 +123,74 @@ pub(crate) fn print(priority: Priority, kind: &str, text: &str, line: impl FnOnc
     };
     // A single write, because standard output may go to the same file.
     let line = format!("{}{line}\n", priority.prefix(io::stderr()));
+    if let Some(queue) = &*QUEUE.lock() {
+        if queue.lines.try_send(line).is_err() {
+            DROPPED.fetch_add(1, Ordering::Relaxed);
+        }
+        return;
+    }
+    write_message(&line);
+}
+
+fn write_message(line: &str) {
     // An error could only be reported here.
     let _ = anstream::stderr().write_all(line.as_bytes());
+}
+
+/// Maximum number of lines that wait for standard error. Further ones are dropped.
+const QUEUE_MAX: usize = 4_096;
+/// Time for the queued lines to reach a slow reader at the exit.
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Set while a node runs.
+static QUEUE: Mutex<Option<MessageQueue>> = Mutex::new(None);
+/// Number of dropped lines that have not been reported. It is no [loss](crate::losses), whose warning would be dropped in turn.
+static DROPPED: AtomicUsize = AtomicUsize::new(0);
+
+struct MessageQueue {
+    lines: SyncSender<String>,
+    /// Closes after the last line is written.
+    written: Receiver<Infallible>,
+}
+
+/// While this exists, a thread writes to standard error, so that a slow reader blocks neither the node nor its handlers.
+pub(crate) struct QueuedMessages(());
+
+impl QueuedMessages {
+    pub(crate) fn start() -> io::Result<Self> {
+        let (lines, queued) = mpsc::sync_channel::<String>(QUEUE_MAX);
+        let (is_writing, written) = mpsc::channel();
+        thread::Builder::new().name("swim-log".into()).spawn(move || {
+            let _is_writing = is_writing;
+            while let Ok(first) = queued.recv() {
+                for line in [first].into_iter().chain(queued.try_iter()) {
+                    write_message(&line);
+                }
+                let dropped = DROPPED.swap(0, Ordering::Relaxed);
+                if dropped > 0 {
+                    warn(&format!(
+                        "lost {} of the log: the reader of standard error is too slow",
+                        count(dropped, "line")
+                    ));
+                }
+            }
+        })?;
+        *QUEUE.lock() = Some(MessageQueue { lines, written });
+        Ok(Self(()))
+    }
+}
+
+impl Drop for QueuedMessages {
+    fn drop(&mut self) {
+        flush_messages();
+    }
+}
+
+/// Waits for the queued lines. Later ones are written directly.
+fn flush_messages() {
+    let Some(MessageQueue { lines, written }) = QUEUE.lock().take() else { return };
+    drop(lines);
+    let _closed_or_late = written.recv_timeout(FLUSH_TIMEOUT);
 }
 
 /// Standard output. Colours are removed unless it is a terminal, and with `NO_COLOR`.

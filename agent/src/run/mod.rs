@@ -36,7 +36,7 @@ use crate::log;
 use crate::losses::warn_of_losses;
 use crate::overrides::Overrides;
 use crate::ports::Port;
-use crate::problem::{self, Problem};
+use crate::problem::{self, Problem, QueuedMessages};
 use crate::reports::Feed;
 use crate::reports::output::{Output, on_output_closed};
 use crate::run::hidden::HiddenLines;
@@ -100,6 +100,8 @@ pub(crate) fn run_with<B>(
     };
 
     let restored = node.node().channels("").map(|channel| channel.name.into()).collect();
+    // Dropped after `running`, whose end may warn.
+    let _messages = QueuedMessages::start().map_err(|error| thread_error(&error))?;
     let (handle, events) = spawn(&settings, node, sockets)?;
     let parts = Parts::new(settings, output, handle, &overrides, clock);
     let Parts { settings, output, handle, services, feed, serf_events, troubles, .. } = &parts;

@@ -205,6 +205,22 @@ fn handlers_run_while_the_output_is_not_read_even_from_its_first_line() {
     }
 }
 
+#[test]
+fn a_warning_that_is_not_read_delays_no_handler_and_is_printed_later() {
+    let scratch = Scratch::new();
+    let (pipe, lines) = pipe(&scratch);
+    let file =
+        scratch.file("swim.toml", &format!("on = ['member-join=exit 7', 'member-join=cut -f 1 > {pipe}']"));
+    let mut bob = Swim::node("bob", "--plain");
+    let args = format!("run --name alice --bind 127.0.0.1:0 --plain --config {file} --join {}", bob.addr());
+    let (alice, reader) = Swim::start_unread(&[b'\n'; 4_096], args.split(' '));
+    lines_until(&lines, "bob");
+    alice.signal(Signal::TERM);
+    let output = io::read_to_string(reader).expect("text");
+    assert!(output.contains("member-join: exit status: 7"), "{output}");
+    assert_eq!(alice.end().code(), Some(0));
+}
+
 /// Sets alice's role in her settings, and waits until bob has received it.
 fn reload(scratch: &Scratch, alice: &Swim, bob: &mut Swim, role: &str) {
     scratch.file("swim.toml", &format!("registers = {{ role = '{role}' }}"));
