@@ -194,7 +194,7 @@ pub(crate) fn apply(
     let (keyring, is_same_identity) = reloaded_keyring(handle, settings)?;
     let bans = read_bans(&settings.bans)?;
     warn_of_exclusion(handle, &keyring);
-    // The last step that can fail: the parameters were validated when the settings were loaded.
+    // Nothing has changed if this fails. `reconfigure` cannot fail, because loading the settings has validated the parameters.
     overrides.tags.reload(handle, settings.tags()).map_err(Problem::usage)?;
     let reconfigured = handle.with(|node, now| node.reconfigure(now, settings.protocol.clone()));
     reconfigured.map_err(|error| Problem::usage(error.to_string()))?;

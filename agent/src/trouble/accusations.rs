@@ -21,7 +21,7 @@ use crate::trouble::{Observation, host_of};
 
 /// Number of suspicions after which this node counts as unreachable.
 const SUSPICIONS_MIN: usize = 3;
-/// Number of suspicions that are kept. Every other probe comes from the same member, so that one recurs among them.
+/// Number of suspicions that are kept. One member sends half of the probes that reach this node, so it recurs among them.
 const KEPT: usize = 16;
 /// Probe intervals for each member whose probes arrive, from which those are too few. Usually another one probes in every other
 /// interval.
