@@ -125,7 +125,7 @@ impl SettingsFile {
             }
             Edit::Keys(keys) => self.keys = keys,
             Edit::RequireIdentity(is_required) => {
-                self.requires_identity = is_required && self.identity.is_some()
+                self.requires_identity = is_required && self.identity.is_some();
             }
             Edit::RemoveIdentity => (self.identity, self.requires_identity) = (None, false),
         }
@@ -147,7 +147,7 @@ impl SettingsFile {
                 Mistake::KeyFile => keys.push(credentials.key_file(9)),
                 Mistake::BanFile => text = format!("bans = ['{}.ban']\n", self.state.display()),
                 Mistake::TooManyTags => {
-                    tags.extend((0..63).map(|number| (format!("tag-{number}"), "x".into())))
+                    tags.extend((0..63).map(|number| (format!("tag-{number}"), "x".into())));
                 }
             }
         }
