@@ -22,6 +22,7 @@ use swim_core::Contact;
 
 use super::members::{MEMBER_EVENTS, list};
 use super::{ClientArgs, Connection, failed, own_name};
+use crate::clock::Clock;
 use crate::control::CONTACT;
 use crate::files::write_error;
 use crate::problem::{Problem, warn};
@@ -33,20 +34,27 @@ Examples:
   # Write each tag of each member to a file
   swim sync /run/cluster
   # Also run a program for each change, with NAME STATUS DIRECTORY
-  swim sync /run/cluster --on-update ./reload.sh";
+  swim sync /run/cluster --on-update ./reload.sh
+
+After a restart, unknown members keep their files until the node has joined, and for up to a minute more.";
 
 const ONLINE: &str = ".online";
 const OFFLINE: &str = ".offline";
 const LOCAL: &str = ".local";
-/// Interval for asking a node whether it has joined. No event reports that it is the first member.
-const JOIN_INTERVAL: Duration = Duration::from_millis(500);
+/// Interval for reading the members while there are [`Leftovers`]. No event reports a join or an inherited failure.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// Time in which a node that has met a peer learns the other members, and the failures from before its start.
+const LEARN_TIME: Duration = Duration::from_secs(5);
+/// Time in which the cluster finds a restarted node that has no seeds: two heal intervals of the slowest preset.
+const HEAL_TIME: Duration = Duration::from_secs(60);
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
     /// Directory to write; it must be empty, or created by this command
     #[arg(value_name = "DIR")]
     folder: PathBuf,
-    /// Shell command to run after each change of a member, with its name, status and directory; the status is left once the directory is removed
+    /// Shell command to run after each change of a member's files, with its name, status and directory. A removed
+    /// directory has the status "left"
     #[arg(long, value_name = "CMD")]
     on_update: Option<String>,
     #[command(flatten)]
@@ -60,13 +68,15 @@ pub(super) fn run(args: &Args) -> Result<(), Problem> {
     tree.create().map_err(|error| tree.unwritable(&error))?;
     node.stream(MEMBER_EVENTS).map_err(failed)?;
     let local = file_name(&own_name(&mut node)?);
-    let mut is_complete = false;
+    let mut leftovers = Leftovers::new(tree.linked().map_err(|error| tree.unwritable(&error))?);
+    let clock = Clock::start();
     loop {
-        // Before the list, which could otherwise be from before the join.
-        is_complete = is_complete || has_joined(&mut node)?;
         let members = list(&mut node, &MembersFiltered::default())?;
+        if !leftovers.names.is_empty() {
+            leftovers.update(clock.now(), &members, has_joined(&mut node)?);
+        }
         for (member, status) in
-            tree.update(&members, &local, is_complete).map_err(|error| tree.unwritable(&error))?
+            tree.update(&members, &local, &leftovers.names).map_err(|error| tree.unwritable(&error))?
         {
             let path = tree.root.join(file_name(&member));
             args.client.print(
@@ -77,15 +87,15 @@ pub(super) fn run(args: &Args) -> Result<(), Problem> {
                 run_command(command, &member, status, &path);
             }
         }
-        if is_complete {
+        if leftovers.names.is_empty() {
             node.next_record().map_err(failed)?;
         } else {
-            block_on(Timer::after(JOIN_INTERVAL));
+            block_on(Timer::after(POLL_INTERVAL));
         }
     }
 }
 
-/// Whether the node knows the members of its cluster. Earlier releases and agents of Serf do not say otherwise.
+/// Whether the node no longer waits for a seed. Earlier releases and agents of Serf do not report that, and count as joined.
 fn has_joined(node: &mut Connection) -> Result<bool, Problem> {
     let stats = node.stats().map_err(failed)?;
     let contact = stats.get("swim").and_then(|swim| swim.get(CONTACT));
@@ -104,6 +114,37 @@ fn run_command(command: &str, member: &str, status: &str, path: &Path) {
     }
 }
 
+/// Directories of an earlier run whose members the node has not listed yet. A node that has just started knows too little
+/// to say that they have left.
+struct Leftovers {
+    names: BTreeSet<String>,
+    /// Time since the start of the command at which they count as left; `None` until the node has joined.
+    deadline: Option<Duration>,
+}
+
+impl Leftovers {
+    fn new(names: BTreeSet<String>) -> Self {
+        Self { names, deadline: None }
+    }
+
+    /// Forgets those that the node lists, and all at the deadline.
+    fn update(&mut self, now: Duration, members: &[Member], has_joined: bool) {
+        for member in members {
+            self.names.remove(&file_name(&member.name));
+        }
+        if !has_joined {
+            return;
+        }
+        let has_peers = members.iter().filter(|member| member.status == Status::Alive).count() > 1;
+        let latest = now + if has_peers { LEARN_TIME } else { HEAL_TIME };
+        let deadline = self.deadline.map_or(latest, |earlier| earlier.min(latest));
+        self.deadline = Some(deadline);
+        if deadline <= now {
+            self.names.clear();
+        }
+    }
+}
+
 /// The directory with the members.
 struct Tree {
     root: PathBuf,
@@ -119,14 +160,14 @@ impl Tree {
         [ONLINE, OFFLINE].iter().try_for_each(|name| fs::create_dir_all(self.root.join(name)))
     }
 
-    /// Writes these members, and removes all others if the list `is_complete`. Returns the changed ones with their status.
+    /// Writes these members, and removes all other directories except the `kept` ones. Returns the changed ones with their status.
     fn update(
         &self,
         members: &[Member],
         local: &str,
-        is_complete: bool,
+        kept: &BTreeSet<String>,
     ) -> io::Result<Vec<(String, &'static str)>> {
-        let mut known = BTreeSet::new();
+        let mut known = kept.clone();
         let mut changed = Vec::new();
         for member in members {
             let name = file_name(&member.name);
@@ -137,8 +178,12 @@ impl Tree {
             }
             known.insert(name);
         }
-        if is_complete {
-            changed.extend(self.remove_others(&known)?.into_iter().map(|name| (name, Status::Left.as_str())));
+        for name in self.linked()?.difference(&known) {
+            for folder in [ONLINE, OFFLINE] {
+                remove(&self.root.join(folder).join(name))?;
+            }
+            fs::remove_dir_all(self.root.join(name))?;
+            changed.push((member_name(name), Status::Left.as_str()));
         }
         let link = self.root.join(LOCAL);
         if fs::read_link(&link).ok().as_deref() != Some(Path::new(local)) {
@@ -148,20 +193,15 @@ impl Tree {
         Ok(changed)
     }
 
-    /// Removes the members whose directories are not among these, and returns their names.
-    fn remove_others(&self, known: &BTreeSet<String>) -> io::Result<BTreeSet<String>> {
-        let mut removed = BTreeSet::new();
+    /// Returns the names of the members' directories.
+    fn linked(&self) -> io::Result<BTreeSet<String>> {
+        let mut names = BTreeSet::new();
         for folder in [ONLINE, OFFLINE] {
             for link in fs::read_dir(self.root.join(folder))? {
-                let link = link?;
-                if let Some(name) = link.file_name().to_str().filter(|name| !known.contains(*name)) {
-                    fs::remove_file(link.path())?;
-                    fs::remove_dir_all(self.root.join(name))?;
-                    removed.insert(member_name(name));
-                }
+                names.extend(link?.file_name().into_string());
             }
         }
-        Ok(removed)
+        Ok(names)
     }
 
     /// Writes the values of a member. Returns whether any has changed.
@@ -254,7 +294,8 @@ mod tests {
         let root = std::env::temp_dir().join(format!("swim-sync-{}", std::process::id()));
         let tree = Tree { root: root.clone() };
         tree.create().expect("an empty directory");
-        let update = |members: &[Member]| tree.update(members, "a", true).expect("a writable directory");
+        let update =
+            |members: &[Member]| tree.update(members, "a", &BTreeSet::new()).expect("a writable directory");
         let (a, odd) = (member("a", Status::Alive, &[("role", "web")]), "../../x");
         let b = member(odd, Status::Alive, &[("../k", "v")]);
         assert_eq!(update(&[a.clone(), b.clone()]), [("a".into(), "alive"), (odd.into(), "alive")]);
@@ -268,6 +309,26 @@ mod tests {
         assert!(read(".offline/a/role").is_none() && root.join(".offline/a").is_dir());
         assert!(!root.join(".online/a").exists() && !root.join("%2E.%2F..%2Fx").exists());
         fs::remove_dir_all(root).expect("the directory");
+    }
+
+    #[test]
+    fn a_directory_of_an_earlier_run_stays_until_the_node_can_know_its_member() {
+        let [a, b] = ["a", "b"].map(|name| member(name, Status::Alive, &[]));
+        let (alone, in_contact) = ([a.clone()], [a.clone(), b.clone()]);
+        let with_failure = [a, b, member("c", Status::Failed, &[])];
+        let kept_after = |rounds: &[(u64, &[Member], bool)]| {
+            let mut leftovers = Leftovers::new(["b", "c"].map(String::from).into());
+            for &(seconds, members, has_joined) in rounds {
+                leftovers.update(Duration::from_secs(seconds), members, has_joined);
+            }
+            leftovers.names.into_iter().collect::<String>()
+        };
+        assert_eq!(kept_after(&[(0, &alone, false), (999, &alone, false)]), "bc");
+        assert_eq!(kept_after(&[(0, &alone, true), (59, &alone, true)]), "bc");
+        assert_eq!(kept_after(&[(0, &alone, true), (60, &alone, true)]), "");
+        assert_eq!(kept_after(&[(0, &alone, true), (9, &in_contact, true), (13, &in_contact, true)]), "c");
+        assert_eq!(kept_after(&[(0, &alone, true), (9, &in_contact, true), (14, &in_contact, true)]), "");
+        assert_eq!(kept_after(&[(0, &with_failure, true)]), "");
     }
 
     #[test]

@@ -700,3 +700,18 @@ fn sync_keeps_the_files_of_other_members_until_the_join_and_then_reports_their_r
     reports("left", "carol");
     assert!(has_files("bob") && !has_files("carol"));
 }
+
+#[test]
+fn sync_reports_no_leave_of_a_member_that_a_restarted_seed_has_not_met_yet() {
+    let scratch = Scratch::new();
+    let folder = scratch.path("members");
+    {
+        let nodes = Swim::cluster([("alice", "--plain"), ("bob", "--plain")]);
+        nodes[0].start_command(["sync", &folder]).wait_for_text("bob alive");
+    }
+    let [mut alice] = Swim::cluster([("alice", "--plain --set run=2")]);
+    let mut sync = alice.start_command(["sync", &folder]);
+    sync.wait_for_text("alice alive");
+    let _bob = Swim::node("bob", &format!("--plain --set run=2 --join {}", alice.addr()));
+    assert_eq!(sync.wait_for_text("bob"), "bob alive");
+}
