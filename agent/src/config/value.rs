@@ -17,7 +17,7 @@ use crate::credentials::without_keys;
 use crate::endpoint::is_switch;
 use crate::files::unquoted;
 use crate::problem::warn;
-use crate::registers::{self, Registers, VERSION, check_zone};
+use crate::registers::{self, Registers, SERVICE_PREFIX, VERSION, channel_of, check_zone};
 use crate::text::printable;
 
 /// Splits text from the command line or the environment into values. `name` is the key of the setting or an earlier
@@ -104,15 +104,30 @@ fn pairs(text: &str, origin: &str) -> Vec<String> {
             let key = printable(key);
             warn(&format!("{origin}: the quotes around the value of {key} are part of the value"));
         }
+        if may_hide_a_tag(value) {
+            let (key, value) = (printable(key), printable(value));
+            warn(&format!(
+                "{origin}: the value of {key} is '{value}'. If that is not one value, use a settings file"
+            ));
+        }
         format!("{key}={value}")
     });
     pairs.collect()
 }
 
 fn begins_with_key(part: &str) -> bool {
+    // Any other slash may belong to a value, as in `accept=text/html,text/xml;q=0.9`.
+    let part = part.strip_prefix(SERVICE_PREFIX).or_else(|| channel_of(part)).unwrap_or(part);
     let Some((key, _)) = part.split_once('=') else { return false };
     let key = key.trim_end();
     !key.is_empty() && !key.contains(|c: char| c.is_whitespace() || "\"'{}[]():/?&".contains(c))
+}
+
+/// Whether a value continues with a comment line, or with a tag whose key has a slash, such as `example.org/team=db`.
+fn may_hide_a_tag(value: &str) -> bool {
+    let is_tag = |part: &str| !part.starts_with('/') && begins_with_key(&part.replace('/', ""));
+    value.split([',', '\n']).skip(1).map(str::trim).any(is_tag)
+        || lines(value).skip(1).any(|line| line.starts_with('#'))
 }
 
 /// Splits text at commas and line breaks, unless `continues(before, part)` holds. Returns slices, so that no copy of a

@@ -215,3 +215,24 @@ fn a_node_needs_nothing_but_a_key() {
     let host = rustix::system::uname().nodename().to_string_lossy().into_owned();
     assert_eq!(node.wait_for("listening", |_| true)["name"], *host);
 }
+
+#[test]
+fn a_service_or_channel_in_a_variable_is_a_tag_of_its_own() {
+    for typed in ["role=web,service/web=80,state/mode=ro", "role=web\r\nservice/web=80\r\nstate/mode=ro\r\n"]
+    {
+        let all = shown(&[("SWIM_SET", typed)], &[]);
+        let tags = r#"set = { "role" = "web", "service/web" = "80", "state/mode" = "ro" }  # SWIM_SET"#;
+        assert_eq!((all.lines, all.stderr), (vec![tags.to_owned()], String::new()));
+    }
+    for (value, is_doubtful) in [
+        ("web,example.org/team=db", true),
+        ("web\n# a comment", true),
+        ("http://a/?x=1,http://b/?x=1", false),
+        ("/a,/b=c", false),
+        ("#fff,#000", false),
+    ] {
+        let all = shown(&[("SWIM_SET", &format!("role={value}"))], &[]);
+        assert_eq!(all.lines, [format!("set = {{ \"role\" = {value:?} }}  # SWIM_SET")]);
+        assert_eq!(all.stderr.contains("the value of role is"), is_doubtful, "{value}: {}", all.stderr);
+    }
+}
