@@ -25,6 +25,8 @@ pub(crate) fn read(file: &Path) -> Result<Layer, Problem> {
         let advice = if is_missing { ". Create one with: swim config --example > FILE" } else { "" };
         Problem::usage(format!("{}{advice}", cannot_read("", file, &error)))
     })?;
+    // The parser keeps carriage returns in a string of several lines, and a shell takes them for part of a word.
+    let text = Zeroizing::new(text.replace("\r\n", "\n"));
     parse(file, &text).or_else(|problem| {
         // Text copied from a web page may contain no-break spaces, which look like others.
         let no_break_spaces = ['\u{a0}', '\u{202f}'];

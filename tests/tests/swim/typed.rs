@@ -236,3 +236,15 @@ fn a_service_or_channel_in_a_variable_is_a_tag_of_its_own() {
         assert_eq!(all.stderr.contains("the value of role is"), is_doubtful, "{value}: {}", all.stderr);
     }
 }
+
+#[test]
+fn a_script_in_a_file_with_windows_line_ends_has_no_carriage_returns() {
+    let scratch = Scratch::new();
+    let text = "discover_command = '''\r\na\r\nb\r\n'''\r\nset = { escaped = \"a\\r\\nb\" }\r\n";
+    let file = scratch.file("swim.toml", text);
+    let expected = [
+        format!(r#"set = {{ "escaped" = "a\r\nb" }}  # {file}:5"#),
+        format!(r#"discover_command = "a\nb"  # {file}:1"#),
+    ];
+    assert_eq!(shown(&[], &[&file]).lines, expected);
+}
