@@ -165,17 +165,28 @@ fn find(node: &mut Connection, key: &str) -> Result<String, Problem> {
         return convert_for(node, key);
     }
     let (report, _) = unwrap_report(node.list_keys())?;
-    let mut found = report.keys.into_keys().filter(|known| key.len() >= DIGITS_MIN && known.starts_with(key));
-    let is_fingerprint =
-        || key.len() == FINGERPRINT_DIGITS && key.bytes().all(|byte| byte.is_ascii_hexdigit());
+    // Serf lists its keys in base64, where the case matters.
+    let begins_with_key = |known: &String| {
+        known.starts_with(key) || is_fingerprint(known) && known.starts_with(&key.to_ascii_lowercase())
+    };
+    let mut found = report.keys.into_keys().filter(|known| key.len() >= DIGITS_MIN && begins_with_key(known));
     match (found.next(), found.next()) {
         (Some(known), None) => Ok(known),
-        _ if is_fingerprint() || read_key(key).is_ok() => Ok(key.into()),
+        // No error, because scripts repeat a removal.
+        _ if is_fingerprint(key) => {
+            warn(&format!("`swim keys list` shows no key {key}"));
+            Ok(key.into())
+        }
+        _ if read_key(key).is_ok() => Ok(key.into()),
         _ => Err(Problem::failed(format!(
             "{} is neither a file nor the beginning of exactly one key in `swim keys list`",
             printable(key)
         ))),
     }
+}
+
+fn is_fingerprint(text: &str) -> bool {
+    text.len() == FINGERPRINT_DIGITS && text.bytes().all(|byte| byte.is_ascii_hexdigit())
 }
 
 /// Converts a key to the format of the connected agent.

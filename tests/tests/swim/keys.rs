@@ -303,3 +303,17 @@ fn a_key_in_use_that_is_missing_in_the_file_is_reported_until_it_is_added() {
     [&alice, &bob].iter().for_each(|node| node.signal(Signal::HUP));
     assert!(eventually(|| cluster.command("check").code() == Some(0)));
 }
+
+#[test]
+fn a_fingerprint_in_upper_case_removes_its_key_and_an_unknown_one_causes_a_warning() {
+    let scratch = Scratch::new();
+    let [first, second] = ["1", "2"].map(|digit| scratch.file(digit, &digit.repeat(64)));
+    let [node] = Swim::cluster([("alice", &format!("--key-file {first} --key-file {second}"))]);
+    let listed = node.output("keys list");
+    let spare = listed.lines().find_map(|line| line.strip_suffix("\t1/1")).expect("the second key");
+    assert_ne!(spare, spare.to_uppercase());
+    assert_eq!(node.command(&format!("keys remove {}", spare.to_uppercase())).success().stderr, "");
+    assert!(!node.output("keys list").contains(spare));
+    let repeated = node.command(&format!("keys remove {spare}")).success();
+    assert_eq!(repeated.stderr, format!("warning: `swim keys list` shows no key {spare}"));
+}
