@@ -71,7 +71,8 @@ impl Layer {
     /// Overrides settings with those of another layer. A new kind of authentication replaces all others.
     fn override_with(&mut self, above: Self) -> Result<(), Problem> {
         // `plain = false` selects nothing.
-        let is_selected = |given: &GivenSetting| given.values.iter().any(|value| **value != "false");
+        let is_selected =
+            |given: &GivenSetting| given.values.iter().any(|value| !value.eq_ignore_ascii_case("false"));
         let given = AUTHENTICATION.iter().filter_map(|key| above.0.get_key_value(key));
         let selected: Vec<_> = given.filter(|(_, given)| is_selected(given)).collect();
         match selected[..] {

@@ -248,3 +248,14 @@ fn a_script_in_a_file_with_windows_line_ends_has_no_carriage_returns() {
     ];
     assert_eq!(shown(&[], &[&file]).lines, expected);
 }
+
+/// Templates of Ansible write `False`.
+#[test]
+fn plain_false_in_any_case_keeps_the_key() {
+    let scratch = Scratch::new();
+    let file = scratch.file("swim.toml", "key_file = 'cluster.key'");
+    for (typed, has_key) in [("false", true), ("False", true), ("True", false)] {
+        let lines = shown(&[("SWIM_PLAIN", typed)], &[&file]).lines;
+        assert_eq!(lines.iter().any(|line| line.starts_with("key_file")), has_key, "{typed}");
+    }
+}
