@@ -20,7 +20,7 @@ use zeroize::Zeroizing;
 use crate::config::file::{self, read_text};
 use crate::config::settings::{Section, Setting, Settings, Shape, variable};
 use crate::config::table::{all_settings, find, suggest_setting};
-use crate::config::value::{has_variable, pair, refusal, script, split_values};
+use crate::config::value::{has_variable, pair, refusal, script, split_values, without_quotes};
 use crate::credentials::looks_like_key;
 use crate::endpoint::{Endpoint, Host, PORT, is_unix};
 use crate::files::{cannot_read, unquoted};
@@ -308,7 +308,8 @@ fn value_of(variable: &str) -> Result<Option<(Zeroizing<String>, String)>, Probl
     if looks_like_key(&file) {
         return Err(Problem::usage(format!("{indirect}: this is a key, not a file; set {variable} instead")));
     }
-    let file = Path::new(&*file);
+    let file =
+        Path::new(if Path::new(&*file).exists() { file.as_str() } else { without_quotes(&file, &indirect) });
     match (read_text(file).map_err(|error| cannot_read("", file, &error)), plain) {
         (Ok(text), _) => Ok(Some((text, indirect))),
         (Err(why), None) => {

@@ -33,6 +33,11 @@ pub(crate) fn split_values(setting: &Setting, name: &str, text: &str, origin: &s
         Shape::One | Shape::Flag => vec![bare.into()],
         // The name of a file may contain a comma.
         Shape::List if Path::new(bare).exists() => vec![bare.into()],
+        // A key file may have comments. Without a key they stay an error, or `plain` of another source could apply.
+        Shape::List if setting.key == "secret" && !lines(bare).all(is_comment) => {
+            let lines = lines(bare).filter(|line| !is_comment(line));
+            lines.flat_map(|line| split(line, |_, _| false)).map(Into::into).collect()
+        }
         Shape::List => {
             // And so may the name of a Unix socket.
             let continues = |before: &str, part: &str| before.starts_with("unix:") && !part.contains(':');
@@ -67,7 +72,7 @@ pub(crate) fn pair(text: &str, origin: &str) -> Option<String> {
 }
 
 /// Removes quotes around a value. A shell has removed them already, but `docker run --env-file` keeps them.
-fn without_quotes<'a>(text: &'a str, origin: &str) -> &'a str {
+pub(crate) fn without_quotes<'a>(text: &'a str, origin: &str) -> &'a str {
     let bare = unquoted(text);
     if bare.len() < text.trim().len() {
         warn(&format!("{origin}: the quotes around the value were removed"));
@@ -93,6 +98,10 @@ fn rules(text: &str) -> Vec<String> {
 
 fn lines(text: &str) -> impl Iterator<Item = &str> {
     text.lines().map(str::trim).filter(|line| !line.is_empty())
+}
+
+fn is_comment(line: &str) -> bool {
+    line.starts_with('#')
 }
 
 /// Splits text at commas and line breaks that are followed by `KEY=`. Others belong to the value.
@@ -126,8 +135,7 @@ fn begins_with_key(part: &str) -> bool {
 /// Whether a value continues with a comment line, or with a tag whose key has a slash, such as `example.org/team=db`.
 fn may_hide_a_tag(value: &str) -> bool {
     let is_tag = |part: &str| !part.starts_with('/') && begins_with_key(&part.replace('/', ""));
-    value.split([',', '\n']).skip(1).map(str::trim).any(is_tag)
-        || lines(value).skip(1).any(|line| line.starts_with('#'))
+    value.split([',', '\n']).skip(1).map(str::trim).any(is_tag) || lines(value).skip(1).any(is_comment)
 }
 
 /// Splits text at commas and line breaks, unless `continues(before, part)` holds. Returns slices, so that no copy of a

@@ -259,3 +259,22 @@ fn plain_false_in_any_case_keeps_the_key() {
         assert_eq!(lines.iter().any(|line| line.starts_with("key_file")), has_key, "{typed}");
     }
 }
+
+#[test]
+fn the_path_in_a_file_variable_loses_its_quotes_unless_the_file_has_that_name() {
+    let scratch = Scratch::new();
+    let (file, odd) = (scratch.file("name", "q1"), scratch.file("odd ", "q1"));
+    for typed in [format!("\"{file}\""), format!("{file}\r"), odd] {
+        assert_eq!(shown(&[("SWIM_NAME_FILE", &typed)], &[]).lines, ["name = \"q1\"  # SWIM_NAME_FILE"]);
+    }
+}
+
+#[test]
+fn a_file_of_secrets_may_have_comments_beside_its_keys() {
+    let scratch = Scratch::new();
+    let read =
+        |text: &str| Swim::run_in(&[("SWIM_SECRET_FILE", &scratch.file("key", text))], ["config", "--show"]);
+    assert_eq!(read(&format!("# production, 2026\n{KEY}\n")).success().lines, read(KEY).lines);
+    read("# no key yet\n").refused(2);
+    read(&format!("{KEY}\n{}\n", &KEY[1..])).refused(2);
+}
