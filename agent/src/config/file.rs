@@ -12,11 +12,13 @@ use crate::config::local_service::LocalService;
 use crate::config::settings::{Setting, Settings, Shape};
 use crate::config::table::{find, suggest_setting};
 use crate::files::{self, cannot_read};
-use crate::problem::Problem;
+use crate::problem::{Problem, warn};
 use crate::text::printable;
 
 /// Maximum size of a settings file. A larger file was probably named by mistake.
 const FILE_MAX: usize = 1 << 20;
+/// Names of settings that are also usual keys of tags.
+const COMMON_TAGS: [&str; 4] = ["name", "cluster", "zone", "service"];
 
 /// Reads a settings file.
 pub(crate) fn read(file: &Path) -> Result<Layer, Problem> {
@@ -72,10 +74,28 @@ pub(crate) fn parse(file: &Path, text: &str) -> Result<Layer, Problem> {
         }
         let values =
             values_of(setting, value).map_err(|(at, why)| source.error(at, &format!("{name}: {why}")))?;
+        if setting.shape == Shape::Pairs {
+            warn_of_settings_among_tags(&source, name, value);
+        }
         let origin = Origin::File { file: file.into(), line: source.line(at), key: name };
         layer.insert(setting, GivenSetting::new(name, values, origin));
     }
     Ok(layer)
+}
+
+/// Warns of settings below the header `[set]`, where TOML makes them tags.
+fn warn_of_settings_among_tags(source: &FileText<'_>, name: &str, tags: &Spanned<DeValue<'_>>) {
+    let has_header = source.text.get(tags.span()).is_some_and(|text| text.starts_with('['));
+    let (DeValue::Table(table), true) = (tags.get_ref(), has_header) else { return };
+    for key in table.keys() {
+        let (tag, line) = (key.get_ref().as_ref(), source.line(key.span().start));
+        if find(tag).is_some() && !COMMON_TAGS.contains(&tag) {
+            warn(&format!(
+                "{}:{line}: {tag} is published as a tag. Move the setting above [{name}], or write tags as {name} = {{ ... }}",
+                source.file.display()
+            ));
+        }
+    }
 }
 
 /// Suggests a correction for a line that is not TOML. Returns the message of the parser if there is none.

@@ -15,6 +15,7 @@ use crate::config::value::{
 };
 use crate::credentials::looks_like_key;
 use crate::endpoint::{DNS_PORT, HTTP_PORT, PORT, parse_peer, parse_selectable, parse_server};
+use crate::problem::warn;
 use crate::registers::{INVALID_ZONE, SERVICE_PREFIX};
 use crate::rpc;
 
@@ -452,6 +453,10 @@ const SETTINGS: &[Setting] = &[
             }
             if !values.is_empty() {
                 LockSettings::new(values, LockSettings::DEFAULT_LEASE).map_err(|error| error.to_string())?;
+            }
+            if let Some(name) = values.iter().find(|name| name.contains(['"', '\'', '[', ']'])) {
+                let why = "quotes and brackets are part of the name; outside of a settings file, write a,b,c";
+                warn(&format!("lock_voters: {}", refusal(name, why)));
             }
             settings.lock_voters = values.iter().map(ToString::to_string).collect();
             Ok(())

@@ -213,8 +213,13 @@ pub(crate) fn time(text: &str) -> Result<Duration, String> {
 
 /// Parses a date and time in UTC.
 pub(crate) fn moment(text: &str) -> Result<SystemTime, String> {
-    humantime::parse_rfc3339_weak(text)
-        .map_err(|_| refusal(text, "expected a time in UTC, such as 2030-01-31T12:00:00Z"))
+    let time = humantime::parse_rfc3339_weak(text)
+        .map_err(|_| refusal(text, "expected a time in UTC, such as 2030-01-31T12:00:00Z"))?;
+    // The parser skips an offset that follows a fraction of a second.
+    if text.contains('+') && !text.ends_with("+00:00") {
+        warn(&refusal(text, "the offset is ignored; write the time in UTC"));
+    }
+    Ok(time)
 }
 
 /// Parses a whole number. Returns `largest` for one that exceeds its type, so that the error names the range of the

@@ -278,3 +278,29 @@ fn a_file_of_secrets_may_have_comments_beside_its_keys() {
     read("# no key yet\n").refused(2);
     read(&format!("{KEY}\n{}\n", &KEY[1..])).refused(2);
 }
+
+#[test]
+fn a_value_that_is_valid_but_probably_misread_causes_a_warning() {
+    for (variable, typed, warning) in [
+        ("SWIM_LOCK_VOTERS", r#"["a","b","c"]"#, "quotes and brackets are part of the name"),
+        ("SWIM_LOCK_VOTERS", "[a, b, c]", "quotes and brackets are part of the name"),
+        ("SWIM_LOCK_VOTERS", "a, b, c", ""),
+        ("SWIM_PLAIN_UNTIL", "2030-01-31T12:00:00.000+09:00", "the offset is ignored"),
+        ("SWIM_PLAIN_UNTIL", "2030-01-31T12:00:00.000+00:00", ""),
+        ("SWIM_PLAIN_UNTIL", "2030-01-31 12:00:00", ""),
+    ] {
+        let stderr = shown(&[(variable, typed)], &[]).stderr;
+        assert!(stderr.contains(warning) && stderr.is_empty() == warning.is_empty(), "{typed}: {stderr}");
+    }
+}
+
+#[test]
+fn a_setting_below_the_section_of_tags_causes_a_warning() {
+    let scratch = Scratch::new();
+    let warnings = |text: &str| shown(&[], &[&scratch.file("swim.toml", text)]).stderr;
+    let below = warnings("[set]\nrole = 'db'\nidentity_required = true\n");
+    assert!(below.contains("swim.toml:3: identity_required is published as a tag"), "{below}");
+    for meant in ["[set]\nzone = 'a'\nname = 'b'\n", "set = { state = 'CA' }", "set.state = 'CA'"] {
+        assert_eq!(warnings(meant), "", "{meant}");
+    }
+}
