@@ -60,6 +60,12 @@ pub(super) fn run(args: &Args) -> Result<(), Problem> {
     match args.time {
         None => list(args),
         Some(MaintenanceTime::For(time)) => {
+            if let Some(word) = args.reason.first().filter(|word| humantime::parse_duration(word).is_ok()) {
+                warn(&format!(
+                    "{} is part of the reason; write the time as one word, such as 1h30m",
+                    printable(word)
+                ));
+            }
             begin(args, &Maintenance::new(time, &reason).map_err(Problem::usage)?)
         }
         Some(MaintenanceTime::Off) if reason.is_empty() => end(args),

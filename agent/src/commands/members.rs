@@ -1,6 +1,7 @@
 //! Commands that show members: `swim members`, `swim info` and `swim rtt`; and those that change the membership or the
 //! registers of a node: `swim join`, `leave`, `force-leave`, `set` and `unset`.
 
+use std::collections::BTreeMap;
 use std::io::{self, IsTerminal};
 use std::time::Duration;
 
@@ -77,13 +78,25 @@ pub(super) fn pair(text: &str) -> Result<(String, String), String> {
     pair.ok_or_else(|| "expected KEY=VALUE, such as role=web".into())
 }
 
+/// Combines the options `--tag`. The protocol has one expression for each key.
+pub(super) fn tag_filter(options: &[(String, String)]) -> BTreeMap<String, String> {
+    let mut filter = BTreeMap::new();
+    for (key, value) in options {
+        if filter.insert(key.clone(), value.clone()).is_some_and(|earlier| earlier != *value) {
+            let key = printable(key);
+            warn(&format!("only the last --tag {key} counts; for several values, write --tag '{key}=a|b'"));
+        }
+    }
+    filter
+}
+
 /// `swim members`
 pub(super) fn run(args: &Args) -> Result<(), Problem> {
     let mut node = args.client.connect()?;
     let filter = MembersFiltered {
         name: args.name.clone().unwrap_or_default(),
         status: args.status.clone().unwrap_or_default(),
-        tags: args.tag.iter().cloned().collect(),
+        tags: tag_filter(&args.tag),
     };
     if let Some(Err(why)) = args.status.as_deref().map(check_status) {
         warn(&why);

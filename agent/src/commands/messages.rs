@@ -117,7 +117,7 @@ pub(crate) struct QueryArgs {
 pub(super) fn query(args: &QueryArgs) -> Result<(), Problem> {
     let payload = args.payload.read()?;
     let mut node = args.client.connect()?;
-    let tags = args.tag.iter().cloned().collect();
+    let tags = members::tag_filter(&args.tag);
     let filter = MembersFiltered { status: "alive".into(), tags, ..MembersFiltered::default() };
     let mut expected: BTreeSet<String> =
         members::list(&mut node, &filter)?.into_iter().map(|member| member.name).collect();

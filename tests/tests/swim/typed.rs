@@ -304,3 +304,18 @@ fn a_setting_below_the_section_of_tags_causes_a_warning() {
         assert_eq!(warnings(meant), "", "{meant}");
     }
 }
+
+#[test]
+fn a_command_warns_of_an_argument_that_is_probably_misread() {
+    let [node] = Swim::cluster([("alice", "--plain --set role=web --set rack=a")]);
+    for (command, warning) in [
+        ("members --tag role=db --tag role=web", "only the last --tag role counts"),
+        ("query q --tag role=web --tag role=db", "only the last --tag role counts"),
+        ("members --tag role=web --tag rack=a", ""),
+        ("maintenance 1h 30m", "30m is part of the reason"),
+        ("maintenance 1h30m 2 disks", ""),
+    ] {
+        let stderr = node.command(command).success().stderr;
+        assert!(stderr.contains(warning) && stderr.is_empty() == warning.is_empty(), "{command}: {stderr}");
+    }
+}
