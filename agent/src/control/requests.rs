@@ -155,10 +155,13 @@ impl Agent {
     fn stats(&self) -> BTreeMap<String, BTreeMap<String, String>> {
         // Before the node is read: it has no timer for the end of its join, which this call notices.
         let (contact, io) = (self.handle.contact(), self.handle.stats());
+        let now = self.handle.now();
         let (swim, serf, tags) = self.handle.with_node(|node| {
             // As `swim members` lists them, also after `swim force-leave`.
             let status = |member: Member<'_>| self.troubles.departures().status_of(&member.to_peer());
-            let departed: Vec<Status> = node.departed().filter_map(status).collect();
+            let inherited =
+                self.troubles.departures().inherited(node, now).into_iter().map(|_| Status::Failed);
+            let departed: Vec<Status> = node.departed().filter_map(status).chain(inherited).collect();
             let count = |status| departed.iter().filter(|listed| **listed == status).count();
             let time = self.messages.time().to_string();
             // HMAC authenticates frames, but does not encrypt them.

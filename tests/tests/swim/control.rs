@@ -715,3 +715,15 @@ fn sync_reports_no_leave_of_a_member_that_a_restarted_seed_has_not_met_yet() {
     let _bob = Swim::node("bob", &format!("--plain --set run=2 --join {}", alice.addr()));
     assert_eq!(sync.wait_for_text("bob"), "bob alive");
 }
+
+#[test]
+fn info_counts_the_failures_from_before_the_start_of_its_node() {
+    let [mut alice, bob] = Swim::cluster([("alice", "--plain"), ("bob", "--plain")]);
+    alice.wait_for_watches(1);
+    bob.crash();
+    alice.wait_for_member("failed", "bob");
+    let [carol] = Swim::cluster([("carol", &format!("--plain --join {}", alice.addr()))]);
+    assert!(eventually(|| carol.output("members --status failed").starts_with("bob")));
+    let info = carol.command("info --json").json();
+    assert_eq!([&info["serf"]["members"], &info["serf"]["failed"]], ["3", "1"]);
+}
