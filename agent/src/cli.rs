@@ -33,7 +33,7 @@ Examples:
   swim members --rpc bob
   swim event deploy v1.2.3 --rpc bob
 
-Exit codes: 0 success, 1 failure, 2 invalid command line or settings.";
+Exit codes: 0 success, 1 failure, 2 invalid command line or settings, 75 retry later (swim lock, swim state get).";
 
 const DEMO_EXAMPLES: &str = "\
 Examples:

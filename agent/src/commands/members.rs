@@ -260,7 +260,7 @@ Examples:
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct JoinArgs {
-    /// Members of the other cluster; the default port is 7946
+    /// Members of the other cluster; the default port is 7946. If no other responds, this node among them counts as reached
     #[arg(value_name = "HOST:PORT", required = true)]
     members: Vec<String>,
     #[command(flatten)]
@@ -269,7 +269,7 @@ pub(crate) struct JoinArgs {
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct ForceLeaveArgs {
-    /// Name of a member that has failed. If it is still alive, it counts as left once it fails
+    /// Name of a failed member. A live one counts as left once it fails, unless it first refutes a suspicion
     member: String,
     /// Remove it from the list of members
     #[arg(long)]

@@ -77,7 +77,7 @@ pub(crate) struct EventArgs {
     name: String,
     #[command(flatten)]
     payload: Payload,
-    /// Deliver each event with this name; otherwise a later one replaces one that still waits for a handler
+    /// Never let a later event of this name replace this one while it waits for a handler
     #[arg(long)]
     no_coalesce: bool,
     #[command(flatten)]

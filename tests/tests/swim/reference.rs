@@ -17,7 +17,8 @@ const COMMANDS: &str = "\
 
 These are all commands of the program `swim`, as `-h` describes them. Each also takes `-v`, which logs more. `swim run`, `swim config`
 and the bridges take the [settings](settings.md) as further options. [Configuration](configuration.md#commands-for-a-running-node)
-says how a command finds its node, with `--rpc` and `--rpc-auth-file`, and has the exit codes.
+says how a command finds its node, with `--rpc` and `--rpc-auth-file`. With `--json`, such a command prints one object, or one per
+line for continuous output. [Operation](operations.md#signals-and-exit-codes) has the exit codes.
 ";
 /// Options that the head of the page explains once.
 const COMMON: [&str; 4] = ["-v,", "-h,", "--rpc ", "--rpc-auth-file "];
@@ -86,7 +87,8 @@ fn without_common(options: &[String]) -> Vec<&str> {
     for line in options {
         // A line with a deeper indentation continues its option.
         if line.starts_with("  -") || line.starts_with("      --") {
-            is_common = COMMON.iter().any(|option| line.trim_start().starts_with(option));
+            is_common = COMMON.iter().any(|option| line.trim_start().starts_with(option))
+                || line.ends_with("one per line for continuous output");
         }
         if !is_common {
             lines.push(line.trim_end());
