@@ -375,3 +375,43 @@ fn two_tasks_can_wait_to_respond_to_one_request_and_for_its_cancellation() {
     cluster.run_for(secs(2));
     assert_eq!(ended.load(Relaxed), 4);
 }
+
+#[test]
+fn slow_one_way_jobs_leave_short_calls_most_of_a_worker() {
+    const SLEEP: Topic<u64, ()> = Topic::new("sleep");
+    let mut cluster = Cluster::new(1);
+    let (answered, jobs) = (kept::<AtomicU32>(), kept::<AtomicU32>());
+    cluster.spawn("worker", move |cluster| async move {
+        let handle = cluster.clone();
+        cluster.serve(&SLEEP, 1, move |time, _| {
+            jobs.fetch_add(u32::from(time == 500), Relaxed);
+            let work = handle.sleep(millis(time));
+            async move {
+                work.await;
+                Ok(())
+            }
+        })?;
+        pending().await
+    });
+    for name in ["caller-0", "caller-1"] {
+        cluster.spawn(name, move |cluster| async move {
+            cluster.sleep(secs(3)).await;
+            let calls: Vec<_> = (0..30).map(|_| cluster.ask(Dest::Any, &SLEEP, &50)).collect();
+            for call in calls {
+                answered.fetch_add(u32::from(call.await.is_ok()), Relaxed);
+            }
+            pending().await
+        });
+    }
+    cluster.spawn("sender", |cluster| async move {
+        cluster.sleep(millis(3_200)).await;
+        for _ in 0..20 {
+            cluster.tell(Dest::Any, &SLEEP, &500)?;
+        }
+        pending().await
+    });
+    cluster.run_for(secs(6));
+    assert!(jobs.load(Relaxed) >= 2, "the jobs get turns, too");
+    cluster.run_for(secs(14));
+    assert_eq!((answered.load(Relaxed), jobs.load(Relaxed)), (60, 20));
+}

@@ -6,6 +6,7 @@
 //!   until it responds, so that a nearer one cannot take all slots.
 //! * While others wait, a caller gives up the slot of a slow request, and goes to the end of the line.
 //! * The line takes turns with told jobs and the requests that cannot be returned, so that neither side starves the other.
+//!   Calls have deadlines, so after a told job the line keeps its turn for twice as long as that job has taken.
 //! * Under [overload](crate::overload), a request with too little time is returned if another caller may have a better one. Its
 //!   caller is passed over until that request has expired, unless all are like that.
 
@@ -16,7 +17,7 @@ use core::time::Duration;
 use bytes::Bytes;
 use swim_core::{Instant, MemberId};
 
-use super::Responder;
+use super::{Responder, TIMEOUT_MAX};
 use crate::context::{Context, Ready};
 use crate::header::{Header, LateBinding, Payload};
 use crate::inbox::InboxQueue;
@@ -44,6 +45,8 @@ budgets!(Callers { returns: [lines, next_check], stays: [] });
 struct Line {
     waiting: VecDeque<Waiting>,
     offers: Vec<Offer>,
+    /// Time until which told jobs get no turn.
+    turn_until: Instant,
 }
 
 /// A member that calls on a topic.
@@ -258,9 +261,13 @@ impl Responder {
     /// Passes the slot of a request that has ended on to the caller that has waited longest.
     pub(super) fn pass_slot_on(&mut self, cx: &mut Context, ended: &OpenRequest) {
         let inbox = ended.inbox;
-        let (Some(line), Some(queue)) = (self.callers.lines.get(&inbox), cx.inboxes.get_mut(inbox)) else {
-            return;
-        };
+        let Some(line) = self.callers.lines.get_mut(&inbox) else { return };
+        let Some(queue) = cx.inboxes.get_mut(inbox) else { return };
+        if ended.call.is_none() {
+            // A told job gets its deadline when it starts.
+            let taken = TIMEOUT_MAX.saturating_sub(ended.deadline.since(cx.now));
+            line.turn_until = line.turn_until.max(cx.now + taken * 2);
+        }
         let Some(at) = line.next(cx.now, queue) else { return };
         let first = line.waiting[at];
         let next = queue.first_request(&self.requests).and_then(|id| Some((id, self.requests.get(id)?)));
@@ -270,7 +277,7 @@ impl Responder {
             None => id < first.since && ended.late.is_some(),
         });
         // An offered request goes to the front of the queue, so a told job would never start while callers wait.
-        let is_turn_of_job = ended.late.is_some() && queue.count_jobs() > 0;
+        let is_turn_of_job = ended.late.is_some() && queue.count_jobs() > 0 && line.turn_until <= cx.now;
         if is_behind || is_turn_of_job {
             return;
         }
