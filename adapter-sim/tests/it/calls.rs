@@ -415,3 +415,29 @@ fn slow_one_way_jobs_leave_short_calls_most_of_a_worker() {
     cluster.run_for(secs(14));
     assert_eq!((answered.load(Relaxed), jobs.load(Relaxed)), (60, 20));
 }
+
+#[test]
+fn a_member_that_keeps_lacking_a_handler_is_asked_ever_more_rarely() {
+    for to in [|| Dest::named("server"), || Dest::Any, || Dest::owner("key")] {
+        let mut cluster = Cluster::new(1);
+        let asked = kept::<RefCell<[u32; 10]>>();
+        cluster.spawn("server", move |cluster| async move {
+            let mut requests = cluster.requests(&ROWS, SubscribeOptions::new())?;
+            while let Some(request) = requests.next().await {
+                asked.borrow_mut()[*request.value() as usize] += 1;
+                request.answer(Err(CallErrorKind::NoHandler.into()));
+            }
+            Ok(())
+        });
+        cluster.spawn("caller", move |cluster| async move {
+            let mut calls = Vec::new();
+            for number in 0..10 {
+                cluster.sleep(secs(3)).await;
+                calls.push(cluster.ask_with(to(), &ROWS, &number, CallOptions::keep_trying(secs(30))));
+            }
+            pending().await
+        });
+        cluster.run_for(secs(61));
+        assert!(asked.borrow().iter().all(|count| (2..=7).contains(count)), "{asked:?}");
+    }
+}

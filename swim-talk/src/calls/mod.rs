@@ -18,6 +18,7 @@
 //! | [`policy`] | load shedding, the circuit breaker, and the limit on retries after crashes |
 
 use alloc::boxed::Box;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::{String, ToString as _};
 use alloc::sync::Arc;
@@ -30,6 +31,7 @@ use self::balance::Balance;
 use self::call::{Call, Callee, Filter, Origin};
 use self::cancellations::Cancellations;
 use self::policy::Policies;
+use self::routing::REVIEW_INTERVAL;
 use self::state::{Input, Route, State, Transition, Verdict};
 use self::table::CallTable;
 use crate::call_error::{CallError, CallErrorKind};
@@ -70,13 +72,15 @@ pub(crate) struct Calls {
     is_draining: bool,
     /// Members that have just offered slots, and have not got a request since.
     offers: Vec<(MemberId, TopicKey)>,
-    /// Time at which the calls that wait for a handler are routed again, also without a change of the members.
+    /// Calls that are routed again without a change of the members, each at the first review after its time.
+    reviews: BTreeMap<u64, Instant>,
+    /// Set while there are such calls.
     next_review: Option<Instant>,
 }
 
 // `policies` and `cancellations` are bounded histories.
 budgets!(Calls {
-    returns: [table, balance, offers, next_review],
+    returns: [table, balance, offers, reviews, next_review],
     stays: [policies, cancellations, is_draining]
 });
 
@@ -90,6 +94,7 @@ impl Calls {
             cancellations: Cancellations::default(),
             is_draining: false,
             offers: Vec::new(),
+            reviews: BTreeMap::new(),
             next_review: None,
         }
     }
@@ -207,13 +212,25 @@ impl Calls {
                 self.retry(cx, waiting);
             }
         }
-        self.route_waiting(cx);
+        self.route_waiting(cx, self.table.awaiting_handler().clone());
     }
 
-    /// Routes the calls that wait for a handler again.
-    fn route_waiting(&mut self, cx: &mut Context) {
+    /// Routes the waiting calls again whose review is due.
+    fn review(&mut self, cx: &mut Context) {
+        let mut due = BTreeSet::new();
+        self.reviews.retain(|&id, &mut at| {
+            if at <= cx.now && self.table.awaiting_handler().contains(&id) {
+                due.insert(id);
+            }
+            at > cx.now && self.table.get(id).is_some()
+        });
+        self.next_review = (!self.reviews.is_empty()).then_some(cx.now + REVIEW_INTERVAL);
+        self.route_waiting(cx, due);
+    }
+
+    /// Routes calls again that wait for a handler.
+    fn route_waiting(&mut self, cx: &mut Context, waiting: BTreeSet<u64>) {
         // All stop waiting first. Otherwise the release of a hold would let its calls overtake older ones.
-        let waiting = self.table.awaiting_handler().clone();
         for &id in &waiting {
             self.table.step(cx.now, id, Input::Wake);
         }
@@ -250,8 +267,8 @@ impl Calls {
             self.resume(cx, number);
         }
         self.release_due(cx);
-        if self.next_review.take_if(|at| *at <= cx.now).is_some() {
-            self.route_waiting(cx);
+        if self.next_review.is_some_and(|at| at <= cx.now) {
+            self.review(cx);
         }
         while let Some((id, kind)) = self.table.next_expired(cx.now) {
             if self.table.get(id).is_some_and(|call| call.forwarded().is_some()) {

@@ -17,9 +17,9 @@ use crate::topic::TopicId;
 
 /// Maximum number of relays tried for one request.
 const RELAYS_MAX: u8 = 2;
-/// Time after which a waiting call asks a member again that has had no handler, although it announces one. The member may serve
-/// again before any change of its topics is seen here.
-const ASK_AGAIN_AFTER: Duration = Duration::from_secs(1);
+/// Minimum interval at which a waiting call asks a member again that has had no handler, although it announces one. The member
+/// may serve again before any change of its topics is seen here.
+pub(super) const REVIEW_INTERVAL: Duration = Duration::from_secs(1);
 
 impl Filter {
     pub(super) fn new(cx: &mut Context, to: Dest<'_>, topic: &TopicId) -> Self {
@@ -180,8 +180,10 @@ impl Calls {
             && (!call.options.waits_for_restart || cx.has_just_restarted(from));
         if kind == CallErrorKind::NoHandler {
             self.balance.on_no_handler(cx.now, topic, from);
-            if call.handler_deadline > cx.now + ASK_AGAIN_AFTER && cx.is_served_by(&call.topic, &[from]) {
-                self.next_review.get_or_insert(cx.now + ASK_AGAIN_AFTER);
+            if call.handler_deadline > cx.now + REVIEW_INTERVAL && cx.is_served_by(&call.topic, &[from]) {
+                // Exponential backoff, because the member's program may have created this error for the request.
+                self.reviews.insert(id, cx.now + cx.now.since(call.started()));
+                self.next_review.get_or_insert(cx.now + REVIEW_INTERVAL);
             }
         }
         // Its caller chooses the relays, and waits.
