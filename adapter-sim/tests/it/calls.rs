@@ -441,3 +441,51 @@ fn a_member_that_keeps_lacking_a_handler_is_asked_ever_more_rarely() {
         assert!(asked.borrow().iter().all(|count| (2..=7).contains(count)), "{asked:?}");
     }
 }
+
+/// Starts a member that subscribes to `WORK`, and does not serve it.
+fn spawn_subscriber(cluster: &mut Cluster, name: &str) {
+    cluster.spawn(name, |cluster| async move {
+        let _subscription = cluster.subscribe(&[&WORK], SubscribeOptions::new())?;
+        pending().await
+    });
+}
+
+#[test]
+fn a_subscriber_is_no_alternative_to_a_busy_server() {
+    let mut cluster = Cluster::new(1);
+    let jobs = kept::<Jobs>();
+    cluster.spawn("server", move |cluster| async move {
+        jobs.serve(&cluster, SubscribeOptions::new().max_active(16), millis(50));
+        pending().await
+    });
+    spawn_subscriber(&mut cluster, "reader");
+    cluster.spawn("caller", |cluster| async move {
+        cluster.sleep(secs(5)).await;
+        // More than the send queue holds.
+        let long = "x".repeat(1 << 20);
+        let calls: Vec<_> = (0..8).map(|_| cluster.ask(Dest::Any, &WORK, &long)).collect();
+        for call in calls {
+            call.await?;
+        }
+        pending().await
+    });
+    cluster.run_for(secs(11));
+    assert_eq!(jobs.counts(), (8, 8));
+}
+
+#[test]
+fn a_request_that_runs_to_its_end_goes_to_a_server_and_not_to_a_subscriber() {
+    let mut cluster = Cluster::new(1);
+    let jobs = Jobs::spawn(&mut cluster, 1, millis(50));
+    spawn_subscriber(&mut cluster, "reader");
+    cluster.spawn("tool", |cluster| async move {
+        cluster.sleep(secs(5)).await;
+        for _ in 0..10 {
+            drop(cluster.ask_with(Dest::Any, &WORK, &String::new(), CallOptions::new().run_to_end()));
+        }
+        cluster.leave().await;
+        Ok(())
+    });
+    cluster.run_for(secs(8));
+    assert_eq!(jobs.counts(), (10, 10));
+}

@@ -65,6 +65,20 @@ pub(super) fn candidates(
     candidates
 }
 
+/// Removes the members that only subscribe, unless there are no others. One of them may have just begun to serve.
+fn prefer_servers(candidates: &mut Vec<Candidate>) {
+    if candidates.iter().any(|it| it.serves) {
+        candidates.retain(|it| it.serves);
+    }
+}
+
+/// Returns whether a member serves the topic of a call, and no other server is left to ask.
+fn is_last_server(cx: &mut Context, call: &Call, member: MemberId) -> bool {
+    let receivers = Arc::clone(cx.subscriptions.callees(&cx.node, cx.now, &call.topic));
+    let others = candidates(cx, &receivers, call.to.among(), call.to.tried());
+    !others.iter().any(|it| it.serves) && receivers.members.iter().any(|it| it.id == member && it.serves)
+}
+
 impl Calls {
     /// Sends a request to a member with room, or lets the call wait for one. Returns `false` if it waits for room.
     pub(super) fn route_to_any(&mut self, cx: &mut Context, id: u64) -> bool {
@@ -114,7 +128,12 @@ impl Calls {
         // A missing handler does not count as a try: the member has replied at once.
         to.tries += usize::from(!has_no_handler);
         let may_retry = has_no_handler || to.tries < TRIES_MAX;
-        if may_retry && self.table.get(id).is_some_and(|call| self.choose(cx, call) != Choice::None) {
+        if may_retry
+            && let Some(call) = self.table.get(id)
+            // After a subscriber's rejection, the call would wait for a new server, and not for this busy or unreachable one.
+            && (has_no_handler || !is_last_server(cx, call, member))
+            && self.choose(cx, call) != Choice::None
+        {
             self.route_to_any(cx, id);
             return true;
         }
@@ -140,12 +159,17 @@ impl Calls {
             self.policies.spare_failing(cx.now, &self.balance, call, &mut candidates);
         }
         // A member with a backlog is chosen only if there is no other.
-        let is_open = |candidate: &Candidate| !self.table.index.backlog.contains((candidate.id, topic));
-        if candidates.len() > 1 && candidates.iter().any(is_open) {
-            candidates.retain(is_open);
+        let backlog = &self.table.index.backlog;
+        if candidates.len() > 1 && !backlog.is_empty() {
+            prefer_servers(&mut candidates);
+            let is_open = |candidate: &Candidate| !backlog.contains((candidate.id, topic));
+            if candidates.iter().any(is_open) {
+                candidates.retain(is_open);
+            }
         }
         // Its request must not depend on the call, which the program may drop at once.
         if call.options.runs_to_end {
+            prefer_servers(&mut candidates);
             let member = self.balance.choose(cx.now, topic, &candidates, random);
             return member.map_or(Choice::None, |member| Choice::Member(member, Binding::Early));
         }
