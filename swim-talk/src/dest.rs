@@ -29,7 +29,7 @@ pub enum Dest<'a> {
     Owner(&'a dyn AsRef<[u8]>),
     /// Like `Owner`, for a key from [`Dest::owner`].
     OwnerOf(ShardKey),
-    /// Up to so many other members with the topic: those with the shortest round trips.
+    /// At most this number of other members with the topic: those with the shortest round trips. A call skips subscribers.
     Nearest(usize),
     /// A destination whose condition this member keeps, from [`OwnedDest::dest`]. Unlike a borrowed condition, it also
     /// applies to members that become known later: after the join, or in place of one that has left.

@@ -489,3 +489,25 @@ fn a_request_that_runs_to_its_end_goes_to_a_server_and_not_to_a_subscriber() {
     cluster.run_for(secs(8));
     assert_eq!(jobs.counts(), (10, 10));
 }
+
+#[test]
+fn a_call_to_the_nearest_members_counts_only_servers() {
+    let mut cluster = Cluster::new(1);
+    let jobs = Jobs::spawn(&mut cluster, 3, millis(1));
+    for number in 0..5 {
+        spawn_subscriber(&mut cluster, &format!("reader-{number}"));
+    }
+    cluster.spawn("caller", |cluster| async move {
+        cluster.sleep(secs(10)).await;
+        for count in [1, 2, 4] {
+            let mut events =
+                cluster.ask_many(Dest::Nearest(count), &WORK, &String::new(), CallOptions::new());
+            while let Some(event) = events.next().await {
+                assert!(!matches!(event, TypedCallEvent::Fault(..)), "{event:?}");
+            }
+        }
+        pending().await
+    });
+    cluster.run_for(secs(11));
+    assert_eq!(jobs.counts().1, 1 + 2 + 3);
+}

@@ -134,7 +134,10 @@ impl Calls {
             && let Callee::Any(AnyMember { filter, .. }) | Callee::Many(filter) = &mut call.to
             && let Some(selection) = &filter.selection
         {
-            filter.among = cx.receivers_among(selection.borrowed(), &call.topic);
+            filter.among = match selection {
+                OwnedDest::Nearest(count) => nearest_servers(cx, &call.topic, *count),
+                _ => cx.receivers_among(selection.borrowed(), &call.topic),
+            };
         }
     }
 
@@ -236,4 +239,15 @@ impl Calls {
         let number = self.table.next_number();
         self.enter(cx, id, Route::BackOff(Retry { number, member, error }));
     }
+}
+
+/// Returns the nearest other members that serve a topic. Without any, it returns subscribers, which may have just begun to serve.
+fn nearest_servers(cx: &mut Context, topic: &TopicId, count: usize) -> Option<Vec<MemberId>> {
+    let mut members = cx.receivers_among(Dest::Nearest(usize::MAX), topic)?;
+    let servers: BTreeSet<MemberId> = cx.subscriptions.serving(&cx.node, cx.now, topic).collect();
+    if members.iter().any(|member| servers.contains(member)) {
+        members.retain(|member| servers.contains(member));
+    }
+    members.truncate(count);
+    Some(members)
 }
