@@ -511,3 +511,43 @@ fn a_call_to_the_nearest_members_counts_only_servers() {
     cluster.run_for(secs(11));
     assert_eq!(jobs.counts().1, 1 + 2 + 3);
 }
+
+#[test]
+fn a_dropped_call_that_runs_to_its_end_still_sends_its_requests() {
+    // They wait for the join, or for room in the send queue.
+    for (start, len, count) in [(0, 0, 1), (3, 1 << 20, 6)] {
+        for (options, runs) in [(CallOptions::new().run_to_end(), count), (CallOptions::new(), 0)] {
+            let mut cluster = Cluster::new(1);
+            let jobs = Jobs::spawn(&mut cluster, 1, millis(100));
+            cluster.run_for(secs(1));
+            cluster.spawn("caller", move |cluster| async move {
+                if start > 0 {
+                    cluster.sleep(secs(start)).await;
+                }
+                for _ in 0..count {
+                    drop(cluster.ask_many(Dest::All, &WORK, &"x".repeat(len), options));
+                }
+                pending().await
+            });
+            cluster.run_for(secs(9));
+            assert_eq!(jobs.counts(), (runs, runs), "{options:?}");
+        }
+    }
+}
+
+#[test]
+fn a_dropped_call_that_runs_to_its_end_is_not_repeated_after_a_crash() {
+    let mut cluster = Cluster::new(1);
+    let jobs = Jobs::spawn(&mut cluster, 1, secs(2));
+    let server = cluster.nodes().next().unwrap();
+    cluster.spawn("caller", |cluster| async move {
+        cluster.sleep(secs(3)).await;
+        let options = CallOptions::keep_trying(secs(30)).run_to_end();
+        drop(cluster.ask_with(Dest::Any, &WORK, &String::new(), options));
+        pending().await
+    });
+    cluster.run_for(secs(4));
+    cluster.restart(server);
+    cluster.run_for(secs(20));
+    assert_eq!(jobs.counts(), (1, 0));
+}

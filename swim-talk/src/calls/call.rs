@@ -152,6 +152,14 @@ impl Call {
         }
     }
 
+    /// Returns whether a cancellation only detaches the call, so that it still sends the requests that no member has accepted.
+    pub(super) fn outlives_cancellation(&self) -> bool {
+        // A stalled stream would keep the growth of its window from other calls until its deadline.
+        self.options.runs_to_end
+            && self.forwarded().is_none()
+            && self.parts.values().all(|parts| parts.reserved() == 0)
+    }
+
     /// Returns the group of the calls that can go to the same members.
     pub(super) fn group(&self) -> Group {
         let among = self.to.among().map(Vec::from);

@@ -155,7 +155,14 @@ impl Calls {
     }
 
     pub(crate) fn cancel(&mut self, cx: &mut Context, id: u64) {
-        if let Some(call) = self.table.get(id) {
+        if let Some(call) = self.table.get_mut(id) {
+            if call.outlives_cancellation() {
+                // No handler starts twice for a result that nobody reads.
+                call.options.is_idempotent = false;
+                // An unread stream times out, which is no fault of its member.
+                call.options.ignores_failures |= call.options.in_parts;
+                return self.table.detach(id);
+            }
             let topic = call.topic.raw();
             let runs_to_end = call.options.runs_to_end;
             for (request, _) in call.state.requests() {

@@ -138,9 +138,14 @@ impl CallOptions {
         Self::new().timeout(limit).wait_for_handler(limit).idempotent()
     }
 
-    /// Does not cancel handlers when the call is cancelled: they run until the timeout, for instance if the caller
-    /// needs only the first responses, but all members should do the work. They also continue if this member leaves or
-    /// fails, except on members of releases before 0.10.
+    /// Lets the call continue until its timeout when it is cancelled, for instance if the caller needs only the first
+    /// responses, but all members should do the work. Its responses and errors are then dropped without a report, and it is
+    /// not retried after a crash.
+    ///
+    /// Requests that a member has accepted also run if this member leaves or fails, except on releases before 0.10. Other
+    /// requests are lost then, and a flush does not wait for their acceptance.
+    ///
+    /// A handler also survives a broken connection, so an [idempotent](Self::idempotent) retry runs beside it or waits for it.
     #[must_use]
     pub fn run_to_end(self) -> Self {
         Self { runs_to_end: true, ..self }

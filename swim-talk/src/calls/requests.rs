@@ -5,6 +5,7 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 use swim_core::MemberId;
 
+use super::call::Origin;
 use super::state::{Binding, Request, Route};
 use super::table::OpenRequest;
 use super::{Calls, explain};
@@ -230,8 +231,9 @@ impl OpenRequest<'_> {
     /// have taken the other link. A response in parts would wait for credit until its deadline.
     pub(super) fn cancel_after_break(&self, cx: &mut Context) {
         let Request { number, peer, lane, .. } = self.request;
-        // A response in parts could not run to its end without credit.
-        if self.call.options.runs_to_end && !self.call.options.in_parts {
+        // A response in parts could not run to its end without credit. That of a detached call expects none.
+        let expects_credit = self.call.options.in_parts && !matches!(self.call.origin, Origin::Detached);
+        if self.call.options.runs_to_end && !expects_credit {
             return;
         }
         // Behind the request, if possible. Without any link, the peer has yet to notice the end of the request's link.

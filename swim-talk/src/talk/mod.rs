@@ -143,7 +143,7 @@ impl Talk {
         self.process(now);
     }
 
-    /// Cancels a call, with its handlers. It has no further replies.
+    /// Cancels a call and its handlers, unless it [runs to its end](CallOptions::run_to_end). It has no further replies.
     pub fn cancel(&mut self, now: Instant, call: CallId) {
         self.begin(now);
         self.calls.cancel(&mut self.cx, call.0);
