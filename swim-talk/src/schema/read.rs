@@ -246,8 +246,9 @@ impl<'de> MapAccess<'de> for Fields<'_, 'de, '_> {
         Ok(Some(key))
     }
 
-    /// Derived code does not call this. A seed identifies only one name, so it would not show aliases.
+    /// Of derived code, only an enum with `#[serde(tag, content)]` calls this. Postcard cannot read its tag.
     fn next_key_seed<S: DeserializeSeed<'de>>(&mut self, _: S) -> Result<Option<S::Value>> {
+        self.input.needs_description = true;
         Err(Error::WontImplement)
     }
 
