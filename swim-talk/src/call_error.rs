@@ -37,7 +37,7 @@ pub struct CallError {
 #[non_exhaustive]
 #[serde(rename = "FaultKind")]
 pub enum CallErrorKind {
-    /// The handler has rejected the request.
+    /// The handler has returned an error, or panicked.
     Refused,
     /// The request or its response is not a value of the expected type.
     CodecError,

@@ -31,8 +31,8 @@ pub enum Dest<'a> {
     OwnerOf(ShardKey),
     /// At most this number of other members with the topic: those with the shortest round trips. A call skips subscribers.
     Nearest(usize),
-    /// A destination whose condition this member keeps, from [`OwnedDest::dest`]. Unlike a borrowed condition, it also
-    /// applies to members that become known later: after the join, or in place of one that has left.
+    /// A condition from [`OwnedDest::dest`]. Unlike a borrowed one, it is evaluated again while a message or a call waits, so it
+    /// can select members that join later.
     Owned(&'a OwnedDest),
     /// The same for a condition from [`Dest::matching`] or [`Dest::any_matching`].
     Matching(Matching<'a>),

@@ -78,8 +78,10 @@ impl CallOptions {
         Self { trace: Some(trace), ..self }
     }
 
-    /// Sets the time to wait for a member that serves the topic. By default it is 1 s, and the whole timeout while a
+    /// Sets the time to wait for a member that serves the topic. By default it is 1 s, or the whole timeout while any
     /// member is leaving or has left within the last 30 s. A call that has waited for a busy member keeps its whole timeout.
+    ///
+    /// With this option, a call also waits for a named member to serve the topic. A call with a condition does not wait.
     #[must_use]
     pub fn wait_for_handler(self, wait: Duration) -> Self {
         Self { wait_for_handler: wait, waits_for_restart: false, ..self }
@@ -106,15 +108,15 @@ impl CallOptions {
         Self { max_crashes: count.max(1), ..self }
     }
 
-    /// Lets a call to any member keep its place among this caller's calls under overload, however little time it has left.
-    /// If all calls do, a lasting overload begins each job just before its deadline, and finishes hardly any.
+    /// Turns load shedding off for a call to [`Dest::Any`](crate::Dest::Any): it keeps its place in the caller's queue, however
+    /// little time it has left. Under sustained overload, jobs then start just before their deadlines, and few finish.
     #[must_use]
     pub fn keep_order(self) -> Self {
         Self { keeps_order: true, ..self }
     }
 
-    /// Lets a call to any member keep its place under overload only while it has time for the longest recent job. By default
-    /// the time of a usual job is enough during a burst, so more jobs finish, but most of the slow ones are cancelled midway.
+    /// Makes load shedding stricter during a burst: a call loses its place in the queue unless it has time for the longest
+    /// recent job. By default, the time of a typical job is enough, so more jobs finish, but most slow ones time out.
     ///
     /// [`keep_order`](Self::keep_order) takes precedence.
     #[must_use]
@@ -122,15 +124,15 @@ impl CallOptions {
         Self { protects_long_jobs: true, ..self }
     }
 
-    /// Lets a call to any member go to one that keeps failing as to any other, and does not count its own failure. That suits
-    /// a topic on which errors are ordinary responses. A broken member is always free, so it then gets most calls.
+    /// Bypasses the circuit breaker: the call may go to a member that keeps failing, and its own failure is not counted. Use it
+    /// if errors are ordinary responses. A broken member is always free, so it then gets most calls.
     #[must_use]
     pub fn ignore_failures(self) -> Self {
         Self { ignores_failures: true, ..self }
     }
 
-    /// Returns options that repeat the call until `limit`: while no member serves the topic, such as the next owner of
-    /// a key, and after a connection broke, so the request may run more than once.
+    /// Returns options that keep a call going for `limit`, but at most 1 h. It waits for a member that serves the topic, and is
+    /// retried after a broken connection, so the request may run more than once.
     ///
     /// Allow more than the several seconds after which a crash is detected.
     #[must_use]
@@ -139,8 +141,8 @@ impl CallOptions {
     }
 
     /// Lets the call continue until its timeout when it is cancelled, for instance if the caller needs only the first
-    /// responses, but all members should do the work. Its responses and errors are then dropped without a report, and it is
-    /// not retried after a crash.
+    /// responses, but all members should do the work. Its responses and errors are then dropped without a report, and a later
+    /// crash causes no retry.
     ///
     /// Requests that a member has accepted also run if this member leaves or fails, except on releases before 0.10. Other
     /// requests are lost then, and a flush does not wait for their acceptance.
@@ -151,8 +153,8 @@ impl CallOptions {
         Self { runs_to_end: true, ..self }
     }
 
-    /// Enables flow control for responses in parts: a member sends at most 1 MiB more than [`Talk::next_reply`] has
-    /// returned. Its last reply may then be [`CallEvent::End`].
+    /// Enables flow control for responses in parts: a member stays at most 1 MiB ahead of [`Talk::next_reply`], or up to
+    /// 16 MiB on a high-latency link. Its last reply may then be [`CallEvent::End`].
     ///
     /// [`Talk::next_reply`]: crate::Talk::next_reply
     #[must_use]

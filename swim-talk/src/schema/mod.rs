@@ -82,7 +82,7 @@ struct Coverage {
 impl Schema {
     /// Returns the schema of a type, found by running its `Deserialize`. It may not be [complete](Self::is_complete).
     ///
-    /// That receives errors, and no values.
+    /// Each run of `Deserialize` is ended by an error, so no value of the type is created.
     ///
     /// # Panics
     ///
@@ -92,17 +92,17 @@ impl Schema {
         Self::new([type_name::<T>(), ""], trace::trace::<T>(), None)
     }
 
-    /// Returns whether the schema has all parts of the type and their names. It lacks the names that have aliases, the
-    /// elements of a tuple behind one that is not of the standard library, and details that exceed 16 KiB. Members check
-    /// those parts in each value, which those before version 0.6 do not.
+    /// Returns whether the schema has all parts of the type and their names. A schema omits names with aliases, tuple elements
+    /// that follow a type from outside `std`, and details beyond 16 KiB. Since release 0.6, members check those parts in each
+    /// value instead.
     #[must_use]
     pub fn is_complete(&self) -> bool {
         self.is_complete
     }
 
-    /// Returns whether the types that this build's `serde_derive` generates are recognized. That goes by their names, which
-    /// it does not promise. Otherwise an alias could not be told from a name, and a value could arrive as another one.
-    /// So `Postcard` then refuses the values of derived types.
+    /// Returns whether swim recognizes the code that this build's `serde_derive` generates. It relies on the names of
+    /// generated types, which a later `serde_derive` may change. If this is `false`, `Postcard` refuses the values of derived
+    /// types, because it could not tell an alias from a name.
     #[must_use]
     pub fn recognizes_derived_types() -> bool {
         #[derive(Deserialize)]

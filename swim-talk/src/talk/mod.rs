@@ -681,7 +681,7 @@ impl Talk {
         answered
     }
 
-    /// Returns whether the caller accepts the next part of a response: it has at most 1 MiB of unread parts, or does
+    /// Returns whether the caller accepts the next part of a response: its window has room, or it does
     /// not use [flow control](CallOptions::in_parts).
     #[must_use]
     pub fn has_room(&self, request: RequestId) -> bool {

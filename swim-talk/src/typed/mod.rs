@@ -186,7 +186,7 @@ impl<A, F: Format<A>> TypedCall<A, F> {
     }
 
     /// Returns the result of a call that expects one response, with the member that has sent it; `None` if this event does
-    /// not decide it. Of several members, a rejection decides it only if all have rejected the request.
+    /// not decide it. In a call to several members, an error such as `NoHandler` is the result only if no other member is left.
     #[must_use]
     #[inline]
     pub fn result_of(&self, event: CallEvent) -> Option<Result<(A, MemberId), CallError>> {
@@ -279,8 +279,8 @@ impl fmt::Display for MessageLoss {
 impl core::error::Error for MessageLoss {}
 
 impl CallError {
-    /// Converts it to the error of a handler that has run, so that the caller does not retry with another member. The error
-    /// may come from a nested call, and say that no handler has run.
+    /// Converts an error that says "has not run", such as `Busy` from a nested call, to `Refused`. Other errors are unchanged.
+    /// Without it, the caller would run the handler again on another member.
     #[must_use]
     pub fn into_handler_error(self) -> Self {
         if self.kind().may_have_run() {
