@@ -187,6 +187,12 @@ impl<T: Resolve> Discovery<T> {
                 let unanswered = lookups.running.iter().chain(&lookups.queued);
                 failed.extend(unanswered.map(|name| (name.to_string(), "no name server responds".into())));
                 self.describe_own(&shared, &resolved, failed.is_empty());
+                // Members that join through this one have waited for the first round.
+                shared.while_running(|member, now| {
+                    if member.node().is_resolving_seeds() {
+                        member.join(now, &[]);
+                    }
+                });
                 let has_other_addrs = self.addrs.iter().any(|addr| !shared.is_own(addr));
                 let expects_others = has_other_addrs || has_others || !failed.is_empty();
                 if let Some(first) = self.names.first().filter(|_| !has_others && failed.is_empty()) {
@@ -267,7 +273,14 @@ impl<T: Resolve> Discovery<T> {
             found.retain(|addr| !members.contains(addr) && joined.insert(addr.clone()));
             if !found.is_empty() {
                 info!(addrs = ?found, "joining");
-                shared.while_running(|member, now| member.join(now, &found));
+                shared.while_running(|member, now| {
+                    let is_first_round = member.node().is_resolving_seeds();
+                    member.join(now, &found);
+                    // Other names may follow.
+                    if is_first_round {
+                        member.describe_seeds(now, SeedList::Pending);
+                    }
+                });
             }
         }
         joined.retain(|addr| others.contains(addr));

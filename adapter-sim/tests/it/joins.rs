@@ -99,18 +99,89 @@ fn a_job_reaches_the_cluster_although_a_seed_that_has_not_joined_responds_first(
 }
 
 #[test]
+fn a_job_that_starts_before_its_seed_reaches_the_cluster() {
+    for seed in depth::seeds([12, 120, 300, 3_000]) {
+        let mut cluster = cluster(seed);
+        let (server, read) = start_server(&mut cluster);
+        set_seeds(&mut cluster, &["a", "b"]);
+        cluster.start_after = MS * (300 + u32::try_from(seed % 700 * 37 % 700).unwrap());
+        cluster.spawn("b", |_| pending());
+        set_seeds(&mut cluster, &["b"]);
+        cluster.start_after = MS;
+        start_job(&mut cluster);
+        move_away(&mut cluster, server);
+        cluster.run_for(secs(4));
+        assert_eq!(read.get(), 1);
+    }
+}
+
+/// Passes the addresses of these members to one whose driver still resolves other names.
+fn resolve_some(cluster: &mut Cluster, node: NodeId, seeds: &[NodeId]) {
+    let seeds: Vec<_> = seeds.iter().map(|&seed| cluster.machines().addr(seed).clone()).collect();
+    cluster.with(node, |talk, now| {
+        talk.join(now, &seeds);
+        talk.describe_seeds(now, SeedList::Pending);
+    });
+}
+
+#[test]
 fn a_job_reaches_the_cluster_although_its_seed_still_resolves_names() {
+    // The seed that `b` has from the start, and the time of its lookup.
+    let cases = [("", 120), ("", 3_000), ("b", 120), ("gone", 120), ("gone", 2_000), ("job", 120)];
+    for (seed, (known, lookup)) in (0..).zip(cases) {
+        let mut cluster = cluster(seed);
+        let (server, read) = start_server(&mut cluster);
+        let gone = cluster.spawn("gone", |_| pending());
+        cluster.crash(gone);
+        let resolver = cluster.spawn("b", |_| pending());
+        set_seeds(&mut cluster, &["b"]);
+        let job = start_job(&mut cluster);
+        let known = match known {
+            "b" => &[resolver][..],
+            "gone" => &[gone],
+            "job" => &[job],
+            _ => &[],
+        };
+        resolve_some(&mut cluster, resolver, known);
+        move_away(&mut cluster, server);
+        cluster.run_for(MS * lookup);
+        let resolved = [cluster.machines().addr(server).clone()];
+        cluster.with(resolver, |talk, now| talk.join(now, &resolved));
+        cluster.run_for(secs(3));
+        assert_eq!(read.get(), 1);
+    }
+}
+
+#[test]
+fn a_seed_whose_names_do_not_exist_lets_a_member_join_at_once() {
     let mut cluster = cluster(1);
-    let (server, read) = start_server(&mut cluster);
-    let seed = cluster.spawn("b", |_| pending());
-    cluster.with(seed, |talk, now| adapter_sim::Membership::describe_seeds(talk, now, SeedList::Pending));
-    set_seeds(&mut cluster, &["b"]);
-    start_job(&mut cluster);
-    cluster.run_for(MS * 120);
-    let resolved = [cluster.machines().addr(server).clone()];
-    cluster.with(seed, |talk, now| talk.join(now, &resolved));
-    cluster.run_for(secs(3));
-    assert_eq!(read.get(), 1);
+    set_seeds(&mut cluster, &[]);
+    let seed = cluster.spawn("a", |_| pending());
+    resolve_some(&mut cluster, seed, &[]);
+    cluster.with(seed, |talk, now| talk.join(now, &[]));
+    set_seeds(&mut cluster, &["a"]);
+    let member = cluster.spawn("b", |_| pending());
+    assert!(time_to_join(&mut cluster, &[member]) <= MS * 10);
+}
+
+#[test]
+fn seeds_that_find_each_other_wait_only_briefly_for_another_name() {
+    // Without a lookup time, the name server does not respond.
+    for (lookup, limit) in [(Some(2), 70), (None, 1_300)] {
+        let mut cluster = cluster(1);
+        set_seeds(&mut cluster, &[]);
+        let nodes = ["a", "b", "c"].map(|name| cluster.spawn(name, |_| pending()));
+        for node in nodes {
+            resolve_some(&mut cluster, node, &nodes);
+        }
+        if let Some(lookup) = lookup {
+            cluster.run_for(MS * lookup);
+            for node in nodes {
+                cluster.with(node, |talk, now| talk.join(now, &[]));
+            }
+        }
+        assert!(time_to_join(&mut cluster, &nodes) <= MS * limit);
+    }
 }
 
 #[test]

@@ -32,7 +32,7 @@ impl Node {
     /// attempt follow those of the same attempt, and precede those of earlier calls.
     ///
     /// [`Fact::HasJoined`](crate::Fact::HasJoined) and [`Fact::JoinFailed`](crate::Fact::JoinFailed) report the result.
-    /// The last 256 addresses are kept: a node that has lost all other members tries them again. The node's own address
+    /// The last 4 096 addresses are kept: a node that has lost all other members tries them again. The node's own address
     /// is ignored.
     pub fn join(&mut self, now: Instant, seeds: &[Addr]) {
         self.record(now, &JournalInput::Join(seeds));
@@ -67,6 +67,13 @@ impl Node {
     pub fn describe_seeds(&mut self, now: Instant, seeds: SeedList) {
         self.record(now, &JournalInput::DescribeSeeds(seeds));
         self.sync.describe_seeds(&self.cx, now, seeds);
+    }
+
+    /// Returns whether [`SeedList::Pending`] still holds.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_resolving_seeds(&self) -> bool {
+        self.sync.is_resolving_seeds()
     }
 
     /// Leaves the cluster. The other members learn that this node has left, instead of detecting a failure.

@@ -136,6 +136,10 @@ impl Join {
 
 impl Sync {
     pub(crate) fn start_joining(&mut self, cx: &mut Context, seeds: &[Addr]) {
+        if seeds.is_empty() && self.first_join.is_resolving {
+            self.first_join.is_resolving = false;
+            return;
+        }
         let local = cx.table.local().addr();
         let (own, others): (Vec<_>, Vec<_>) =
             seeds.iter().cloned().map(Addr::canonical).partition(|seed| *seed == local);
@@ -145,6 +149,7 @@ impl Sync {
         if !others.is_empty() {
             self.describe_seeds(cx, cx.now, SeedList::Pending);
         }
+        self.first_join.is_resolving = false;
         self.join.add_seeds(others.into_iter());
         self.join.is_requested = true;
         self.join.failed_rounds = 0;
@@ -249,10 +254,15 @@ impl Sync {
         }
         if cx.is_live(seed.id) {
             // The members have found this node already.
-            return self.on_seed_responded(cx, seed.addr, seed.id, Referrals::default());
+            return self.on_seed_responded_by_datagram(cx, seed.addr, seed.id);
         }
         self.comparison.await_want(seed.id);
         cx.send(Outgoing::FirstDigest { to: seed });
+    }
+
+    pub(super) fn on_seed_responded_by_datagram(&mut self, cx: &mut Context, seed: Addr, member: MemberId) {
+        self.on_table_received_by_datagram(cx, &seed);
+        self.record_response(cx, seed, member);
     }
 
     pub(crate) fn on_seed_responded(
@@ -263,6 +273,10 @@ impl Sync {
         referrals: Referrals,
     ) {
         self.on_table_received(cx, Some(seed.clone()), referrals);
+        self.record_response(cx, seed, member);
+    }
+
+    fn record_response(&mut self, cx: &mut Context, seed: Addr, member: MemberId) {
         self.join.record_member(cx, &seed, member);
         self.join.is_requested = false;
         if self.join.is_in_round || cx.timers.is_set(Timer::Join) {

@@ -39,7 +39,8 @@ pub enum JoinStatus {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum SeedList {
-    /// Their names are being resolved.
+    /// Their names are being resolved. That holds until the next call of [`join`](crate::Node::join), so report it again after
+    /// a partial result, and pass no address if the lookups end without one. Members that join through this node wait meanwhile.
     Pending,
     /// The node is one of several seeds.
     WithSelf,
@@ -61,6 +62,8 @@ pub(super) struct FirstJoin {
     /// Set if the program has named seeds. The addresses of a snapshot are none: all members may have stopped.
     has_seeds: bool,
     is_seed: bool,
+    /// Set from [`SeedList::Pending`] until the result of the lookups.
+    pub(super) is_resolving: bool,
 }
 
 #[derive(Clone, Copy, Default)]
@@ -117,7 +120,7 @@ impl Sync {
         } else if is_seed_responding(cx) {
             // The table of a large cluster takes a while on a slow link.
             JoinStatus::Joining { until: if is_late { None } else { Some(until) } }
-        } else if knows_others() && (is_late || self.join.has_failed_round()) {
+        } else if knows_others() && (is_late || self.have_seeds_failed()) {
             // Members have found this node. Before its seeds have failed, it may know only a few of them.
             JoinStatus::Joined
         } else if !is_late {
@@ -135,8 +138,13 @@ impl Sync {
     }
 
     /// Returns whether the driver has announced seeds, and has not found their addresses yet.
-    pub(super) fn is_resolving_seeds(&self) -> bool {
-        self.first_join.has_seeds && !self.first_join.is_seed && self.join.seeds.is_empty()
+    pub(crate) fn is_resolving_seeds(&self) -> bool {
+        self.first_join.is_resolving
+    }
+
+    /// Returns whether all seeds were tried without a response, and no lookup can add another one.
+    pub(super) fn have_seeds_failed(&self) -> bool {
+        self.join.has_failed_round() && !self.first_join.is_resolving
     }
 
     /// Names a seed, preferably one whose attempt has ended with a reason.
@@ -149,11 +157,13 @@ impl Sync {
         match seeds {
             SeedList::Pending => {
                 self.first_join.has_seeds = true;
+                self.first_join.is_resolving = true;
                 self.wait_for_join(cx, now);
             }
             SeedList::WithSelf => self.first_join.is_seed = true,
             SeedList::OnlySelf => {
                 self.first_join.is_seed = true;
+                self.first_join.is_resolving = false;
                 // The members of a snapshot may still respond.
                 let has_snapshot = cx.lost_addresses.addrs().next().is_some();
                 if matches!(self.first_join.wait, Wait::Until(_)) && !has_snapshot && self.search.is_none() {

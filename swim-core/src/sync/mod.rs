@@ -320,7 +320,7 @@ impl Sync {
             return cx.stats.drop(DropReason::UnexpectedAnswer);
         }
         if self.join.is_requested && self.join.seeds.iter().any(|seed| seed.addr == peer.addr) {
-            self.on_seed_responded(cx, peer.addr.clone(), peer.id, Referrals::default());
+            self.on_seed_responded_by_datagram(cx, peer.addr.clone(), peer.id);
         }
         let differing = cx.table.buckets().differing(want.sums());
         // The digest went to the member's known address, so the source of its response does not matter.

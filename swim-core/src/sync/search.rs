@@ -16,8 +16,10 @@
 //! # Limits
 //!
 //! * A host that accepts no connection within a probe timeout counts as down. Without a limit, each cold start beside a host that
-//!   is powered off would take the whole time for a join.
-//! * A search tries [`ADDRESSES_MAX`] addresses besides the attempts that were open at its start.
+//!   is powered off would take the whole time for a join. So does one that sends nothing within two, such as a stopped process.
+//! * Once a member has responded, a node waits for its own lookups only in its first two probe timeouts. Seeds that have found each
+//!   other would otherwise all wait for a name server that does not respond.
+//! * A search tries [`ADDRESSES_MAX`] addresses besides the attempts that were open at its start, and ends with the time for a join.
 //! * A member of an earlier release sends no referrals. Neither does one that is reached only by datagrams.
 
 use alloc::vec::Vec;
@@ -37,7 +39,8 @@ use crate::transport::exchange::{Attempt, Phase, Purpose, REFERRALS_MAX, Referra
 /// Maximum number of attempts of a search. If all members are seeds and start together, each would otherwise exchange tables
 /// with all others.
 const ADDRESSES_MAX: usize = REFERRALS_MAX;
-/// A member that resolves its seeds is tried again after the gossip interval divided by this: 50 ms in a data centre.
+/// A member that resolves its seeds is tried again after the gossip interval divided by this, which is 50 ms in a data centre. Later
+/// it is the age of the search divided by this, so that a slow lookup costs few attempts.
 const RETRY_DIVISOR: u32 = 4;
 
 /// A search in progress.
@@ -50,23 +53,29 @@ pub(super) struct Search {
     queued: Vec<Addr>,
     /// Earliest time for these.
     resumes_at: Instant,
+    since: Instant,
     attempts_left: usize,
 }
 
 impl Search {
     fn add(&mut self, addr: Addr) {
-        if !self.known.contains(&addr) && self.queue(addr.clone()) {
-            self.known.push(addr);
+        if !self.known.contains(&addr) && self.attempts_left > 0 {
+            self.attempts_left -= 1;
+            self.known.push(addr.clone());
+            self.queued.push(addr);
         }
     }
 
-    fn queue(&mut self, addr: Addr) -> bool {
-        let has_room = self.attempts_left > 0;
-        if has_room {
-            self.attempts_left -= 1;
+    /// Queues a member that resolves its seeds. The pause limits these attempts.
+    fn retry(&mut self, cx: &Context, addr: Addr) {
+        self.resumes_at = self.next_retry(cx);
+        if !self.queued.contains(&addr) && self.queued.len() < ADDRESSES_MAX {
             self.queued.push(addr);
         }
-        has_room
+    }
+
+    fn next_retry(&self, cx: &Context) -> Instant {
+        cx.now + cx.config.gossip_interval.max(cx.now.since(self.since)) / RETRY_DIVISOR
     }
 }
 
@@ -83,8 +92,7 @@ impl Sync {
         }
         let mut search = self.search.take().unwrap_or_else(|| self.new_search(cx, from.as_ref()));
         if let Some(from) = from.filter(|_| referrals.asks_for_retry) {
-            search.resumes_at = cx.now + cx.config.gossip_interval / RETRY_DIVISOR;
-            search.queue(from);
+            search.retry(cx, from);
         }
         // Before this node's own seeds, which may be many that all start now.
         for addr in referrals.addrs.into_iter().filter(|addr| validate_addr(addr).is_ok()) {
@@ -94,6 +102,17 @@ impl Sync {
             search.add(addr.clone());
         }
         self.search = Some(search);
+    }
+
+    /// Handles the response of a seed in datagrams, which have no referrals. It can overtake the response on a stream, so a search
+    /// awaits that one.
+    pub(super) fn on_table_received_by_datagram(&mut self, cx: &mut Context, seed: &Addr) {
+        let has_stream = awaited_attempts(cx).any(|(addr, _)| addr == seed);
+        if !has_stream || self.first_join.deadline(cx).is_none() {
+            self.complete_join(cx);
+        } else if self.search.is_none() {
+            self.search = Some(self.new_search(cx, Some(seed)));
+        }
     }
 
     /// Reports a join through this seed, at the end of the search if there is one.
@@ -108,7 +127,14 @@ impl Sync {
         let mut known = Vec::from([cx.table.local().addr()]);
         known.extend(responder.cloned());
         known.extend(self.join.tried_seeds().take(2 * ADDRESSES_MAX).cloned());
-        Search { seed: None, known, queued: Vec::new(), resumes_at: cx.now, attempts_left: ADDRESSES_MAX }
+        Search {
+            seed: None,
+            known,
+            queued: Vec::new(),
+            resumes_at: cx.now,
+            since: cx.now,
+            attempts_left: ADDRESSES_MAX,
+        }
     }
 
     /// Takes the next step of the search, if there is one. Called after each input, and by its timer.
@@ -125,7 +151,7 @@ impl Sync {
             return;
         }
         // A node whose seeds have failed counts as joined once a member finds it. That may be a saved peer which restarts, too.
-        let is_found = self.join.has_failed_round() && !cx.table.others().is_empty();
+        let is_found = self.have_seeds_failed() && !cx.table.others().is_empty();
         if self.search.is_none() && is_found && self.awaits_saved_peers(cx) {
             let mut search = self.new_search(cx, None);
             for addr in cx.lost_addresses.addrs() {
@@ -133,6 +159,7 @@ impl Sync {
             }
             self.search = Some(search);
         }
+        let awaits_lookups = self.awaits_lookups(cx);
         let Some(search) = &mut self.search else { return };
         if deadline <= cx.now {
             return self.complete_join(cx);
@@ -149,8 +176,10 @@ impl Sync {
         }
         let next = match awaited_attempts(cx).map(|(_, until)| until.unwrap_or(deadline)).max() {
             Some(until) => until,
-            None if search.queued.is_empty() => return self.complete_join(cx),
-            None => search.resumes_at,
+            None if !search.queued.is_empty() => search.resumes_at,
+            // No input shows that the lookups have had their time.
+            None if awaits_lookups => search.next_retry(cx),
+            None => return self.complete_join(cx),
         };
         cx.timers.set(Timer::Search, next.min(deadline));
     }
@@ -188,9 +217,13 @@ impl Sync {
             let room = REFERRALS_MAX - addrs.len();
             addrs.extend(self.join.untried_seeds().chain(saved).take(room).cloned());
         }
-        // Names that take longer than a seed may take probably do not resolve at all.
-        let is_resolving = self.is_resolving_seeds() && self.first_join.is_younger_than(cx, seed_timeout(cx));
-        Referrals { addrs, asks_for_retry: is_resolving }
+        Referrals { addrs, asks_for_retry: self.awaits_lookups(cx) }
+    }
+
+    /// Returns whether the driver may still find a seed that is worth the wait.
+    fn awaits_lookups(&self, cx: &Context) -> bool {
+        self.is_resolving_seeds()
+            && (self.search.is_none() || self.first_join.is_younger_than(cx, seed_timeout(cx)))
     }
 
     /// Returns whether this node may still find members that it does not know.
@@ -211,17 +244,18 @@ fn is_repairing(cx: &Context) -> bool {
     cx.exchanges.purposes().any(|purpose| matches!(purpose, Purpose::Restore | Purpose::Repair { .. }))
 }
 
-/// Returns the addresses of the attempts to join that may still succeed soon. One that is not connected yet has the time at which
+/// Returns the addresses of the attempts to join that may still succeed soon. One without a response so far has the time at which
 /// its host counts as down.
 fn awaited_attempts(cx: &Context) -> impl Iterator<Item = (&Addr, Option<Instant>)> {
     cx.exchanges.iter().filter_map(|exchange| {
         let Some(Purpose::Join { seed, attempt }) = exchange.phase.purpose() else { return None };
         let (Attempt::Round { since } | Attempt::Search { since }) = *attempt;
-        let until = since + cx.config.probe_timeout;
-        match exchange.phase {
-            Phase::Connecting(_) if until <= cx.now => None,
-            Phase::Connecting(_) => Some((seed, Some(until))),
-            _ => Some((seed, None)),
-        }
+        let until = match exchange.phase {
+            Phase::Connecting(_) => since + cx.config.probe_timeout,
+            // The challenge takes a second round trip.
+            Phase::Connected(_) => since + seed_timeout(cx),
+            _ => return Some((seed, None)),
+        };
+        (cx.now < until).then_some((seed, Some(until)))
     })
 }

@@ -2,8 +2,8 @@
 
 use swim_codec::{Key, Message, Status};
 use swim_core::{
-    Addr, Config, Fact, JoinFailure, JoinStatus, Keyring, Machine as _, Record, Snapshot, State, StreamId,
-    StreamInput,
+    Addr, Config, Fact, JoinFailure, JoinStatus, Keyring, Machine as _, Record, SeedList, Snapshot, State,
+    StreamId, StreamInput,
 };
 
 use crate::lab::{Lab, MS, Puppet, SECOND, addr, claims};
@@ -294,6 +294,45 @@ fn a_seed_that_is_responding_is_awaited_beyond_the_time_for_a_join() {
     assert!(matches!(lab.node.join_status(), JoinStatus::Joining { .. }));
     lab.answer(stream, seed, &[seed.alive(0)]);
     assert_eq!(lab.node.join_status(), JoinStatus::Joined);
+}
+
+#[test]
+fn a_hung_seed_is_awaited_for_two_probe_timeouts_if_another_one_responds() {
+    let mut world = World::new(Config::lan());
+    world.silent.insert(1);
+    world.enter(2, 2, 10, 1);
+    world.enter(3, 3, 10, 2);
+    world.flush();
+    // The kernel of the seed accepts the connections, and its process sends nothing.
+    let now = world.now;
+    world.node(2).handle_stream(now, StreamId::Dialed(0), StreamInput::Connected);
+    world.node(3).handle_stream(now, StreamId::Dialed(1), StreamInput::Connected);
+    world.pass(MS * 900);
+    assert!(matches!(world.node(3).join_status(), JoinStatus::Joining { .. }));
+    world.pass(MS * 110);
+    assert_eq!(world.node(3).join_status(), JoinStatus::Joined);
+}
+
+#[test]
+fn a_seed_whose_streams_fail_is_joined_by_datagrams() {
+    let seed = Puppet::new("seed", 2);
+    let mut lab = Lab::knowing(&[seed]);
+    lab.join(&[addr(2)]);
+    lab.fail([0]);
+    lab.pass_with(SECOND * 2, &[seed]);
+    assert!(lab.facts.iter().any(|fact| matches!(fact, Fact::HasJoined { .. })));
+}
+
+#[test]
+fn the_end_of_the_lookups_starts_no_further_join() {
+    let seed = Puppet::new("seed", 2);
+    let mut lab = Lab::new();
+    lab.join_through(seed, &[seed.alive(0)]);
+    lab.node.describe_seeds(lab.now, SeedList::Pending);
+    lab.join(&[]);
+    assert_eq!(lab.connects().len(), 1);
+    lab.join(&[]);
+    assert_eq!(lab.connects().len(), 2, "without lookups, the known seeds are tried again");
 }
 
 #[test]
