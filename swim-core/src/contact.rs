@@ -41,6 +41,8 @@
 //!   until one responds: up to `max_members`, each with about 400 bytes and its registers.
 //! * A node without a snapshot does not count members that had failed before its start. Neither does one whose snapshot has such a
 //!   member as live, if the peer from which it gets the table has restarted since the failure, too.
+//! * A snapshot has no ages. So once a member has answered a probe, the next snapshot has a silent member of the last one only if
+//!   the cluster has its tombstone.
 //! * A snapshot from before 0.8 does not record which failed members may still run, so the node expects none of them.
 //! * A node without live peers notices about one `heal_interval` late that a doubt, or a tombstone after a restart, has expired.
 //! * A member that was seen to exit may have restarted behind a partition. The last member cannot know that.
@@ -216,7 +218,7 @@ impl ContactHistory {
             return self.missing.clear();
         }
         self.missing.retain(|&id, member| {
-            if member.cause == Cause::Restored && (!member.was_live() || table.is_dead(id)) {
+            if member.cause == Cause::Restored && (member.had_failed() || table.is_dead(id)) {
                 member.cause = Cause::Silent;
                 member.expire();
             }

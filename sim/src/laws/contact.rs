@@ -103,15 +103,16 @@ impl KnownMembers {
 
 /// Returns the members that had failed and may still run, of a node that has just started.
 fn silent_in_snapshot(node: &Node) -> BTreeMap<Name, Epoch> {
-    let silent: Vec<_> = node.missing().filter(|member| !member.was_live()).collect();
-    if silent.is_empty() {
+    let missing: Vec<_> = node.missing().collect();
+    if missing.is_empty() {
         return BTreeMap::new();
     }
     let snapshot = node.snapshot();
     let mut epochs = BTreeMap::new();
     for record in Snapshot::open(&snapshot).expect("just taken").records() {
         if let Record::Claim(claim) = record
-            && let Some(member) = silent.iter().find(|member| member.name().as_str() == claim.name)
+            && claim.status.state() == State::Dead
+            && let Some(member) = missing.iter().find(|member| member.name().as_str() == claim.name)
         {
             epochs.insert(member.name().clone(), claim.epoch);
         }

@@ -236,6 +236,49 @@ fn a_restored_node_is_cut_off_once_only_a_silent_member_of_its_snapshot_is_left(
     }
 }
 
+/// Lets a member join the observer for some seconds, and leave.
+fn visit(nodes: &mut Nodes, visitor: NodeId) {
+    nodes.restart(visitor);
+    let seeds = [nodes.machines().addr(OBSERVER).clone()];
+    nodes.with(visitor, |node, now| node.join(now, &seeds));
+    nodes.run_for(SECOND * 5);
+    assert_eq!(observer(nodes).contact(), Contact::InContact);
+    nodes.with(visitor, Node::leave);
+    nodes.run_for(SECOND * 5);
+}
+
+/// Returns three members of which the third has left, and the second was cut off afterwards.
+fn alone_beside_a_silent_member(config: Config) -> Nodes {
+    let mut nodes = Nodes::new(1).config(config).judged().start(3);
+    nodes.run_for(SECOND * 5);
+    nodes.with(NodeId(2), Node::leave);
+    nodes.run_for(SECOND * 5);
+    nodes.network.isolate(NodeId(1));
+    nodes.run_for(SECOND * 100);
+    nodes
+}
+
+#[test]
+fn a_node_that_was_alone_at_its_restart_is_cut_off_again_after_a_visit() {
+    let mut nodes = alone_beside_a_silent_member(Config::lan());
+    restart(&mut nodes);
+    visit(&mut nodes, NodeId(2));
+    assert_eq!((nodes.explain(), observer(&nodes).contact()), (None, Contact::CutOff));
+}
+
+#[test]
+fn frequent_restarts_do_not_keep_a_silent_member_for_ever() {
+    // The tombstone expires before the first restart, so the member is saved as silent.
+    let mut nodes = alone_beside_a_silent_member(Config::lan().with(|config| config.tombstone = SECOND * 60));
+    for _ in 0..4 {
+        let saved = observer(&nodes).snapshot();
+        nodes.recover(OBSERVER, &saved);
+        nodes.run_for(SECOND * 20);
+        visit(&mut nodes, NodeId(2));
+    }
+    assert_eq!((nodes.explain(), observer(&nodes).contact()), (None, Contact::Last));
+}
+
 #[test]
 fn a_restored_node_is_the_last_one_after_the_silent_member_has_left_or_was_dismissed() {
     for is_dismissed in [true, false] {

@@ -3,7 +3,7 @@
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 
-use swim_codec::{Addr, Claim, MemberId, Name, Register};
+use swim_codec::{Addr, Claim, MemberId, Name, Register, State};
 
 use crate::members::row::{Belief, belief_of};
 
@@ -69,6 +69,11 @@ impl MissingMember {
 
     pub(crate) fn id(&self) -> MemberId {
         self.id
+    }
+
+    /// Returns whether the member was declared dead, even if only while this node heard nobody.
+    pub(crate) fn had_failed(&self) -> bool {
+        !self.was_live || self.belief.status.state() == State::Dead
     }
 
     pub(crate) fn add_register(&mut self, register: &Register<'_>) {

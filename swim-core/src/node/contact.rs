@@ -64,13 +64,15 @@ impl Node {
     }
 
     /// Returns the members that may be running, and that are neither live nor [departed](Self::departed): those of the snapshot,
-    /// and silent ones whose tombstones have expired. They are not listed once any member has answered a probe. Those of the snapshot
-    /// that have failed are listed again if no member is live within [`tombstone`](crate::Config::tombstone) after the restart.
+    /// and silent ones whose tombstones have expired.
+    ///
+    /// The list is emptied when any member answers a probe. Failed members of the snapshot return to it whenever this node is
+    /// alone again, for the [`tombstone`](crate::Config::tombstone) period after the restart.
     pub fn missing(&self) -> impl Iterator<Item = &MissingMember> {
         self.cx.contact.missing.values().filter(|member| self.is_listed(member))
     }
 
-    pub(super) fn is_listed(&self, member: &MissingMember) -> bool {
+    fn is_listed(&self, member: &MissingMember) -> bool {
         (member.cause != Cause::Silent || self.cx.table.others().is_empty()) && !self.is_banned(member.id())
     }
 

@@ -135,10 +135,10 @@ impl Node {
         writer.finish();
     }
 
-    /// A snapshot has no ages. So it keeps a silent member only while the cluster has its tombstone, or no member is live.
-    /// Frequent restarts would otherwise keep it for ever.
+    /// A snapshot has no ages. So it keeps a silent member of the previous one only while the cluster has its
+    /// tombstone. Frequent restarts would otherwise keep it for ever.
     fn is_saved(&self, member: &MissingMember) -> bool {
-        self.is_listed(member) || self.cx.table.is_dead(member.id()) && !self.is_banned(member.id())
+        (member.cause != Cause::Silent || self.cx.table.is_dead(member.id())) && !self.is_banned(member.id())
     }
 }
 
