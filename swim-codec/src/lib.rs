@@ -49,7 +49,7 @@
 //! # Guarantees of decoding
 //!
 //! * It never panics and never allocates. Messages borrow from the frame.
-//! * Every accepted message has exactly one encoding.
+//! * Every accepted message has exactly one encoding, except that kinds which can grow may have trailing bytes.
 //! * Receivers of this version accept every message that [`FrameWriter::push`] accepts.
 //! * Messages of unknown kinds are skipped, so later versions can add kinds.
 //!

@@ -99,8 +99,9 @@ pub struct Config {
     /// h. With 5 s instead of 10 s, a partition heals half a second sooner, for twice as many pings to dead members.
     #[cfg_attr(feature = "serde", serde(deserialize_with = "readable::duration"))]
     pub heal_interval: Duration,
-    /// Time after which a member that failed or left is forgotten. Until then, and for at least twice the longest
-    /// suspicion, old claims cannot bring it back. It should be much longer than the lifetime of old packets. 1 s to 30 days.
+    /// Time after which a member that failed or left is forgotten. Until then, old claims cannot bring it back, so this
+    /// should be much longer than the lifetime of old packets. 1 s to 30 days. With a short time, such claims are still
+    /// rejected for twice the longest suspicion.
     #[cfg_attr(feature = "serde", serde(deserialize_with = "readable::duration"))]
     pub tombstone: Duration,
     /// Maximum time for which a leaving node announces its leave. It is doubled if nothing was sent by then. 10 ms to 1

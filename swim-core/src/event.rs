@@ -198,8 +198,10 @@ pub enum Fact {
     },
     /// Tells a [`Roster`](crate::Roster) whether a register `state/…` is [listed](crate::Member::listed_registers),
     /// which its key does not show. It precedes the first [`Updated`](Self::Updated) of one that was set as a register.
-    /// Other readers can ignore it. For a member from an adapter's builder, it also replaces the `Updated` of a
-    /// [loss report](crate::Member::is_lossy), which is never listed.
+    /// Other readers can ignore it.
+    ///
+    /// The adapters also deliver a [loss report](crate::Member::is_lossy) as this event, so that applications do not take
+    /// it for an update of one of their registers.
     #[non_exhaustive]
     Listed {
         /// The register's owner.

@@ -291,7 +291,7 @@ pub struct Load {
     pub streams: usize,
     /// Relayed pings without an ack: at most 64.
     pub relays: usize,
-    /// Deadlines: one for each suspected, dead or left member, each stream, relay and check of an exit, and up to nine others.
+    /// Deadlines: one for each suspected, dead or left member, each stream, relay and check, and up to twelve others.
     pub deadlines: usize,
 }
 

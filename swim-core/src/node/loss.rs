@@ -28,7 +28,10 @@ impl Node {
     /// the target with the most losses, and probes without any answer, so it underestimates a loss of 80 % or more.
     ///
     /// `None` without [`report_loss`](Self::report_loss), and until two other members have answered. Each other zone counts as
-    /// one member. So does each other IP address, and the own one is ignored, if two other targets remain.
+    /// one member.
+    ///
+    /// If the other members span two more hosts or zones, each host counts as one member, and pings within the own host are
+    /// ignored. A host is an IP address other than loopback.
     #[must_use]
     pub fn packet_loss(&self) -> Option<f64> {
         let (meter, cx) = (self.detector.loss.as_ref()?, &self.cx);
