@@ -61,6 +61,7 @@ fn a_node_resolves_its_seeds_until_the_first_round_of_lookups_has_ended() {
     let has_seed = |node: &Node| node.join_error().seed.is_some_and(|(addr, _)| addr == Addr::from(seed));
     while !handle.with_node(has_seed) {
         assert!(handle.now() < Instant::ZERO + LIMIT);
+        #[allow(clippy::disallowed_methods, reason = "nothing signals a partial result")]
         thread::sleep(Duration::from_millis(1));
     }
     assert!(handle.with_node(Node::is_resolving_seeds));
