@@ -3,10 +3,12 @@
 #[path = "../../tests/support/own_thread.rs"]
 mod own_thread;
 
+use std::thread;
 use std::time::Duration;
 
 use adapter_tokio::talk::{CallError, CallOptions, Dest, OwnedDest, Talk, Topic, member};
 use adapter_tokio::{Fact, Handle, Key};
+use tokio::runtime::Runtime;
 
 const WORK: Topic<(), bool> = Topic::new("work");
 const DOUBLE: Topic<String, u32> = Topic::new("double");
@@ -126,4 +128,35 @@ fn members_that_share_a_runtime_do_not_wait_long_for_each_other_to_confirm_messa
     drop(runtime);
     // A turn takes at least 5 ms, so the 4 s of a leave without progress have up to 800.
     assert!(turns() - before < 300, "{} turns", turns() - before);
+}
+
+/// Starts alice and bob, each in a runtime that runs only in `block_on`. Bob has not confirmed a message of alice.
+fn tell_a_paused_member() -> [(Runtime, Handle<Talk>); 2] {
+    let [ours, theirs] = [(); 2]
+        .map(|()| tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime"));
+    let start = |name: &str| {
+        member("runtimes", name, Key::from_bytes([7; 32])).bind("127.0.0.1:0").tolerated_pause(TIMEOUT)
+    };
+    let (bob, _) = theirs.block_on(async { start("bob").spawn() }).expect("it starts");
+    let (alice, _) =
+        ours.block_on(async { start("alice").join(bob.local_addr()).spawn() }).expect("it starts");
+    let meet = || alice.timeout(TIMEOUT, alice.wait_for(|members| members.len() == 2));
+    thread::scope(|scope| {
+        scope.spawn(|| theirs.block_on(bob.timeout(TIMEOUT, alice.wait_for(|members| members.len() == 2))));
+        ours.block_on(meet()).expect("they meet");
+    });
+    alice.tell(Dest::named("bob"), &WORK, &()).expect("it is queued");
+    [(ours, alice), (theirs, bob)]
+}
+
+#[depth::large_test]
+fn an_abandoned_leave_does_not_hold_the_end_of_its_runtime_for_a_silent_peer() {
+    let [(ours, alice), _bob] = tell_a_paused_member();
+    let leave = alice.timeout(Duration::ZERO, alice.leave_within(TIMEOUT / 3));
+    ours.block_on(leave).expect_err("bob does not confirm the message");
+    let before = alice.stats().turns;
+    drop(ours);
+    // A turn takes at least 5 ms, so 4 s of silence have up to 800.
+    let turns = alice.stats().turns - before;
+    assert!(turns < 1_000, "{turns} turns");
 }

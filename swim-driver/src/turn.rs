@@ -31,6 +31,9 @@ const SILENCE_MAX: Duration = Duration::from_millis(300);
 /// Time in which a member that is not on a loopback address must get any input, if it has messages to deliver and shares
 /// its runtime. Longer than the interval of probes, whose acks count.
 const FIRST_INPUT_MAX: Duration = Duration::from_millis(1_500);
+/// The same for the only member of its runtime: as long as a join or a leave waits without progress. The machine's own limit
+/// is not enough, because the program may have abandoned a much longer `leave_within`.
+const SOLE_INPUT_MAX: Duration = Duration::from_secs(4);
 /// Time between two turns while a machine leaves without a runtime.
 const LEAVE_INTERVAL: Duration = Duration::from_millis(5);
 
@@ -174,8 +177,7 @@ impl<M: Machine> Driving<M> {
             self.drivers_in_runtime.as_ref().is_some_and(|count| count.load(Ordering::Relaxed) == 1);
         let is_remote = self.shared.local_addr.as_ip().is_some_and(|addr| !addr.ip().is_loopback());
         let patience = match (is_alone, is_remote) {
-            // The machine bounds its own leave.
-            (true, _) => Duration::MAX,
+            (true, _) => SOLE_INPUT_MAX,
             // The receivers may be members of the same runtime, which no longer respond.
             (false, true) => FIRST_INPUT_MAX,
             (false, false) => SILENCE_MAX,
