@@ -149,6 +149,25 @@ fn tell_a_paused_member() -> [(Runtime, Handle<Talk>); 2] {
     [(ours, alice), (theirs, bob)]
 }
 
+#[test]
+fn a_member_waits_for_a_busy_peer_if_the_others_of_its_runtime_have_ended_earlier() {
+    /// Twice the time for which the members of a shared runtime wait for a response.
+    const PAUSE: Duration = Duration::from_millis(600);
+    let [(ours, alice), (theirs, _bob)] = tell_a_paused_member();
+    ours.block_on(async {
+        let helper = member("other", "helper", Key::from_bytes([7; 32])).bind("127.0.0.1:0");
+        helper.spawn().expect("it starts").0.shutdown().await;
+    });
+    thread::scope(|scope| {
+        scope.spawn(|| {
+            thread::park_timeout(PAUSE);
+            theirs.block_on(alice.closed());
+        });
+        drop(ours);
+    });
+    assert_eq!(alice.with(|talk, _| talk.undelivered()), None);
+}
+
 #[depth::large_test]
 fn an_abandoned_leave_does_not_hold_the_end_of_its_runtime_for_a_silent_peer() {
     let [(ours, alice), _bob] = tell_a_paused_member();

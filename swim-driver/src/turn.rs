@@ -81,7 +81,7 @@ pub struct Driving<M: Machine> {
     pub(crate) farewell: Option<fn(&mut M, Instant)>,
     /// Precedes that: makes the machine leave once its messages have arrived.
     pub(crate) deliver: Option<fn(&mut M, Instant)>,
-    /// Number of drivers that were started in its runtime, including this one and those that have ended; `None` if unknown.
+    /// Number of drivers in its runtime, including this one and those that the end of the runtime has dropped; `None` if unknown.
     pub(crate) drivers_in_runtime: Option<Arc<AtomicUsize>>,
 }
 
@@ -274,6 +274,13 @@ impl<M: Machine> Drop for Driving<M> {
     /// Completes the shutdown of a machine, after the adapter has closed its descriptors.
     fn drop(&mut self) {
         if !self.shared.process.is_forked() {
+            // No member waits for one that has ended before the runtime. This precedes `close`, after which a task may start the
+            // next member.
+            if let Some(drivers) = &self.drivers_in_runtime
+                && self.shared.lock().has_ended()
+            {
+                drivers.fetch_sub(1, Ordering::Relaxed);
+            }
             // Bound first, so that the transport is dropped without the lock.
             let sender = self.shared.lock().last_sender.take();
             if thread::panicking() {
