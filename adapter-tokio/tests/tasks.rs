@@ -3,6 +3,8 @@
 #[path = "../../tests/support/own_thread.rs"]
 mod own_thread;
 
+use std::future::pending;
+use std::sync::mpsc;
 use std::thread;
 use std::time::Duration;
 
@@ -178,4 +180,25 @@ fn an_abandoned_leave_does_not_hold_the_end_of_its_runtime_for_a_silent_peer() {
     // A turn takes at least 5 ms, so 4 s of silence have up to 800.
     let turns = alice.stats().turns - before;
     assert!(turns < 1_000, "{turns} turns");
+}
+
+#[tokio::test]
+async fn a_replaced_handler_ends_when_its_last_queued_request_is_cancelled() {
+    let (cluster, _) =
+        member("tasks", "alice", Key::from_bytes([7; 32])).bind("127.0.0.1:0").spawn().expect("it starts");
+    let (start, started) = mpsc::channel();
+    let replaced = cluster.serve(&WORK, 1, move |(), _| {
+        start.send(()).expect("the test waits");
+        pending()
+    });
+    let call = || cluster.ask_with(Dest::named("alice"), &WORK, &(), CallOptions::new().timeout(2 * TIMEOUT));
+    let (_running, queued) = (call(), call());
+    while started.try_recv().is_err() {
+        tokio::task::yield_now().await;
+    }
+    cluster.serve(&WORK, 1, |(), _| async { Ok(true) }).expect("it serves");
+    let mut replaced = replaced.expect("it serves");
+    cluster.timeout(Duration::from_millis(10), &mut replaced).await.expect_err("a request is queued");
+    drop(queued);
+    cluster.timeout(TIMEOUT / 12, replaced).await.expect("its task ends");
 }

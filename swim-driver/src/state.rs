@@ -79,6 +79,8 @@ pub(crate) struct State<M: Machine> {
     pub(crate) batching: Batching,
     #[cfg(feature = "talk")]
     pub(crate) handlers: Vec<Handler>,
+    /// Wakes the replaced handlers whose backlog is gone. Set while there are replaced ones.
+    pub(crate) wake_replaced: Option<fn(&mut Self)>,
     /// Set if the last handle was dropped while a simulator had the machine.
     pub(crate) farewell: Option<fn(&mut M, Instant)>,
     /// Name of the member, for its warnings.
@@ -202,6 +204,7 @@ impl<M: Machine> Shared<M> {
             batching: Batching::default(),
             #[cfg(feature = "talk")]
             handlers: Vec::new(),
+            wake_replaced: None,
             farewell: None,
             name: None,
             end_warning: None,
@@ -370,6 +373,9 @@ impl<M: Machine> State<M> {
             self.deferred.warn(Subject::Member, self.name.as_ref(), warning.poll(&self.machine));
         }
         self.wake_ready();
+        if let Some(wake_replaced) = self.wake_replaced {
+            wake_replaced(self);
+        }
         let has_changed = |version: &Version<M>| (version.current)(&self.machine) != version.seen;
         self.deferred.wake(self.watchers.take_if(has_changed));
     }

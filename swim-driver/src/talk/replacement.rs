@@ -21,6 +21,21 @@ impl State<Talk> {
         }
         for inbox in replaced {
             self.wake_waiter(inbox.number());
+            self.wake_replaced = Some(Self::wake_replaced_handlers);
+        }
+    }
+
+    /// The machine does not report an inbox whose last queued request was cancelled or has expired.
+    fn wake_replaced_handlers(&mut self) {
+        let replaced = self.handlers.iter().filter(|handler| handler.successor.is_some());
+        let replaced: Vec<InboxId> = replaced.map(|handler| handler.inbox).collect();
+        if replaced.is_empty() {
+            self.wake_replaced = None;
+        }
+        for inbox in replaced {
+            if !self.machine.has_backlog(inbox) {
+                self.wake_waiter(inbox.number());
+            }
         }
     }
 
