@@ -351,7 +351,11 @@ impl<M: Machine> Turn<'_, M> {
     fn poll_sources(&mut self) {
         let sources: Vec<Source> = self.sources().map(|(source, _)| source).collect();
         for source in sources {
-            let _ = (self.write(source), self.read(source));
+            let _ = self.write(source);
+            // A stream that the peer has finished would report that again.
+            if self.interest(source).read {
+                let _ = self.read(source);
+            }
         }
     }
 

@@ -13,6 +13,11 @@ pub struct Quiet {
     now: Instant,
     pub received: Vec<(Addr, Vec<u8>)>,
     pub to_send: Vec<Addr>,
+    pub to_dial: Option<Addr>,
+    /// Number of times that a peer has finished a stream.
+    pub finished: usize,
+    /// Number of streams that have failed.
+    pub failed: usize,
 }
 
 impl Machine for Quiet {
@@ -22,13 +27,19 @@ impl Machine for Quiet {
         self.received.push((from.clone(), datagram.to_vec()));
     }
 
-    fn handle_stream(&mut self, _now: Instant, _stream: StreamId, _input: StreamInput<'_>) {}
+    fn handle_stream(&mut self, _now: Instant, _stream: StreamId, input: StreamInput<'_>) {
+        self.finished += usize::from(matches!(input, StreamInput::Finished));
+        self.failed += usize::from(matches!(input, StreamInput::Failed));
+    }
 
     fn handle_timeout(&mut self, now: Instant) {
         self.now = now;
     }
 
     fn poll_transmit(&mut self, buf: &mut Vec<u8>) -> Option<Transmit> {
+        if let Some(to) = self.to_dial.take() {
+            return Some(Transmit::Connect { stream: StreamId::Dialed(1), to });
+        }
         buf.clear();
         buf.extend_from_slice(b"hello");
         self.to_send.pop().map(|to| Transmit::Datagram { to })

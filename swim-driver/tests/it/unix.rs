@@ -5,7 +5,7 @@
 use std::fs;
 use std::io::ErrorKind;
 use std::os::unix::fs::PermissionsExt;
-use std::os::unix::net::{UnixDatagram, UnixListener};
+use std::os::unix::net::{UnixDatagram, UnixListener, UnixStream};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
@@ -203,4 +203,15 @@ fn datagrams_for_a_full_buffer_are_counted_and_dropped() {
     drop(slow);
     handle.with(|quiet, _| quiet.to_send.push(to));
     assert_eq!(handle.stats().send_errors, 1);
+}
+
+#[test]
+fn the_end_of_a_stream_is_reported_once_while_a_machine_leaves_without_its_runtime() {
+    let folder = Folder::new("finished");
+    let options = Options { farewell: Some(|_, _| {}), ..Options::default() };
+    let (handle, _, driving) = start(Quiet::default(), Sockets::bind(folder.addr()).unwrap(), options);
+    drop(UnixStream::connect(folder.0.join("s.stream")).unwrap());
+    turn(&driving);
+    drop(driving);
+    assert_eq!(handle.with(|quiet, _| quiet.finished), 1);
 }
