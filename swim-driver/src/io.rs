@@ -482,11 +482,11 @@ impl Io {
     }
 
     fn dial(&mut self, now: Instant, stream: StreamId, to: &Addr) -> io::Result<()> {
-        let to = sockets::with_own_scope(&self.bind_params.addr, to);
+        let scoped = sockets::with_own_scope(&self.bind_params.addr, to);
         let from = to.as_ip().and_then(|to| self.source_of_stream(to.ip()));
-        let connect = || connect(from, &to, self.datagram_limit);
+        let connect = || connect(from, &scoped, self.datagram_limit);
         self.streams
-            .dial(&self.limits, now, stream, connect)
+            .dial(&self.limits, now, stream, to.clone(), connect)
             .inspect_err(|_| self.stats.streams_refused += 1)?;
         self.stats.streams_opened += 1;
         Ok(())

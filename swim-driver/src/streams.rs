@@ -40,6 +40,8 @@ pub(crate) struct Streams {
 
 pub(crate) struct Stream {
     pub(crate) socket: Arc<Socket>,
+    /// Address of the member that was dialled; `None` for an accepted stream.
+    to: Option<Addr>,
     sending: SendState,
     /// Set until the peer has finished.
     receiving: bool,
@@ -85,10 +87,11 @@ impl Streams {
         limits: &Limits,
         now: Instant,
         stream: StreamId,
+        to: Addr,
         connect: impl FnOnce() -> io::Result<Socket>,
     ) -> io::Result<()> {
         self.check_capacity(limits)?;
-        self.insert(limits, now, stream, connect()?, SendState::Connecting);
+        self.insert(limits, now, stream, connect()?, Some(to));
         Ok(())
     }
 
@@ -98,7 +101,7 @@ impl Streams {
         disable_delay(&socket);
         self.accepted += 1;
         let stream = StreamId::Accepted(self.accepted);
-        self.insert(limits, now, stream, socket, SendState::Idle);
+        self.insert(limits, now, stream, socket, None);
         Ok(stream)
     }
 
@@ -111,19 +114,13 @@ impl Streams {
         has_room.then_some(()).ok_or_else(|| io::ErrorKind::QuotaExceeded.into())
     }
 
-    fn insert(
-        &mut self,
-        limits: &Limits,
-        now: Instant,
-        stream: StreamId,
-        socket: Socket,
-        sending: SendState,
-    ) {
+    fn insert(&mut self, limits: &Limits, now: Instant, stream: StreamId, socket: Socket, to: Option<Addr>) {
         let deadline = now + limits.stream_time;
         self.earliest = Some(self.earliest.map_or(deadline, |earliest| earliest.min(deadline)));
         let state = Stream {
             socket: Arc::new(socket),
-            sending,
+            sending: if to.is_some() { SendState::Connecting } else { SendState::Idle },
+            to,
             receiving: true,
             deadline,
             bytes_left: limits.stream_bytes,
@@ -202,11 +199,8 @@ impl Streams {
 
     /// Returns the streams that were dialled to one of these addresses.
     pub(crate) fn dialled_to(&self, addrs: &[Addr]) -> Vec<StreamId> {
-        let is_affected = |stream: &Stream| {
-            let peer = stream.socket.peer_addr().ok().and_then(|peer| peer.as_socket());
-            peer.is_some_and(|peer| addrs.contains(&peer.into()))
-        };
-        let dialled = self.iter().filter(|&(id, stream)| !is_incoming(id) && is_affected(stream));
+        let dialled =
+            self.iter().filter(|(_, stream)| stream.to.as_ref().is_some_and(|to| addrs.contains(to)));
         dialled.map(|(id, _)| id).collect()
     }
 

@@ -206,6 +206,20 @@ fn datagrams_for_a_full_buffer_are_counted_and_dropped() {
 }
 
 #[test]
+fn cutting_off_a_unix_socket_drops_the_streams_to_it_and_no_others() {
+    let [own, peer, other] = ["cut-own", "cut-peer", "cut-other"].map(Folder::new);
+    let _peer = Sockets::bind(peer.addr()).unwrap();
+    let (handle, _, driving) =
+        start(Quiet::default(), Sockets::bind(own.addr()).unwrap(), Options::default());
+    handle.with(|quiet, _| quiet.to_dial = Some(peer.addr()));
+    turn(&driving);
+    handle.cut_off([other.addr()]);
+    assert_eq!(handle.with(|quiet, _| quiet.failed), 0);
+    handle.cut_off([peer.addr()]);
+    assert_eq!(handle.with(|quiet, _| quiet.failed), 1);
+}
+
+#[test]
 fn the_end_of_a_stream_is_reported_once_while_a_machine_leaves_without_its_runtime() {
     let folder = Folder::new("finished");
     let options = Options { farewell: Some(|_, _| {}), ..Options::default() };
