@@ -299,6 +299,7 @@ impl<S> Builder<S> {
                 bound(Sockets::bind(all.clone()).or_else(fall_back)?)
             }
         };
+        warn_of_unusable_addresses(&bound, advertise.as_ref(), &hosts);
         if let Some((selector, port)) = &selected {
             advertise = Some(SocketAddr::new(select(selector, Some(&bound))?, port.unwrap_or(0)).into());
         }
@@ -526,6 +527,25 @@ impl Launch {
             }
         })?;
         Ok(started)
+    }
+}
+
+/// These are not errors, because such a member can still work.
+fn warn_of_unusable_addresses(bound: &Addr, advertise: Option<&Addr>, hosts: &[HostPort]) {
+    if bound.as_ip().is_some() {
+        if let Some(unix) = advertise.filter(|addr| addr.as_ip().is_none()) {
+            warn!("ignored the address to advertise, {unix}: this member is bound to an IP address");
+        }
+        return;
+    }
+    for host in hosts {
+        warn!("ignored the seed {host}: a member on a Unix socket cannot join a host");
+    }
+    if matches!(advertise.unwrap_or(bound), Addr::UnixPath(path) if !path.starts_with(b"/")) {
+        warn!(
+            "members in other directories cannot reach {}: use an absolute path",
+            advertise.unwrap_or(bound)
+        );
     }
 }
 
