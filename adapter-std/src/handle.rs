@@ -1,8 +1,7 @@
 //! The blocking handle of a running machine, and its events.
 
-use std::cell::Cell;
 use std::fmt;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
@@ -43,21 +42,24 @@ pub struct Handle<M: Machine = Node> {
 
 /// A [`Handle`] that does not keep the machine running.
 pub struct WeakHandle<M: Machine = Node> {
-    owner: Weak<Owner<M>>,
     pub(crate) inner: swim_driver::WeakHandle<M>,
 }
 
 impl<M: Machine> WeakHandle<M> {
-    /// Returns a handle, unless the last one was dropped.
+    /// Returns a handle, or `None` once the machine has ended.
+    ///
+    /// Unlike on the async adapters, that handle does not keep the machine running, nor do its clones, stores and leases. So
+    /// the member also leaves if `main` returns while a handler uses it.
     #[must_use]
     pub fn upgrade(&self) -> Option<Handle<M>> {
-        self.owner.upgrade().map(|owner| Handle { owner })
+        let inner = self.inner.upgrade_unowned()?;
+        Some(Handle { owner: Arc::new(Owner { inner, thread: Mutex::new(None), shuts_down: false }) })
     }
 }
 
 impl<M: Machine> Clone for WeakHandle<M> {
     fn clone(&self) -> Self {
-        Self { owner: Weak::clone(&self.owner), inner: self.inner.clone() }
+        Self { inner: self.inner.clone() }
     }
 }
 
@@ -70,35 +72,39 @@ impl<M: Machine> fmt::Debug for WeakHandle<M> {
 /// Shared by all handles, but not by the driver's thread.
 struct Owner<M: Machine> {
     inner: swim_driver::Handle<M>,
+    /// `None` once it was joined, and in a handle that was upgraded.
     thread: Mutex<Option<JoinHandle<()>>>,
-    /// Set if the machine ends by itself after the last handle was dropped.
-    leaves: bool,
-    /// Dropped after `inner`, whose drop starts the leave.
-    _delivery: Delivery<M>,
+    /// Set if the drop ends the machine, which would not end by itself.
+    shuts_down: bool,
 }
-
-/// Blocks when it is dropped, until a machine that leaves has finished its requests and messages. The process may end next.
-struct Delivery<M: Machine>(LastDrop<M>);
 
 thread_local! {
-    /// Set on a thread that takes requests. It must not wait for their responses, which it may have yet to send.
-    pub(crate) static TAKES_REQUESTS: Cell<bool> = const { Cell::new(false) };
+    /// Cloned into the request streams that this thread reads, and into the requests that it has taken.
+    static REQUEST_TOKEN: Arc<()> = Arc::new(());
 }
 
-impl<M: Machine> Drop for Delivery<M> {
-    fn drop(&mut self) {
-        if thread::panicking() {
-            // After a panic of another thread, the driver goes on with the leave.
-            if thread::current().name() == Some("main") {
-                self.0.warn_of_panic();
-            }
-            return;
+/// Returns a token that marks this thread as one that may have requests to answer, until it is dropped.
+#[cfg(feature = "talk")]
+pub(crate) fn request_token() -> Arc<()> {
+    // The thread's variables may be gone, if this is called by the destructor of another one.
+    REQUEST_TOKEN.try_with(Arc::clone).unwrap_or_default()
+}
+
+/// Blocks until a machine that leaves has finished its requests and messages. The process may end next.
+fn wait_for_leave<M: Machine>(leave: &LastDrop<M>) {
+    if thread::panicking() {
+        // After a panic of another thread, the driver goes on with the leave.
+        if thread::current().name() == Some("main") {
+            leave.warn_of_panic();
         }
-        if !TAKES_REQUESTS.get() {
-            block_on(self.0.drained());
-        }
-        block_on(self.0.delivered());
+        return;
     }
+    // Such a thread would wait for its own responses.
+    let has_requests = REQUEST_TOKEN.try_with(|token| Arc::strong_count(token) > 1).unwrap_or(false);
+    if !has_requests {
+        block_on(leave.drained());
+    }
+    block_on(leave.delivered());
 }
 
 /// # Members
@@ -310,10 +316,8 @@ impl<M: Membership> Handle<M> {
 /// # The machine and its driver
 impl<M: Machine> Handle<M> {
     pub(crate) fn new(inner: swim_driver::Handle<M>, thread: JoinHandle<()>, leaves: bool) -> Self {
-        let delivery = Delivery(inner.last_drop());
-        Self {
-            owner: Arc::new(Owner { inner, thread: Mutex::new(Some(thread)), leaves, _delivery: delivery }),
-        }
+        inner.on_last_drop(wait_for_leave);
+        Self { owner: Arc::new(Owner { inner, thread: Mutex::new(Some(thread)), shuts_down: !leaves }) }
     }
 
     #[cfg(feature = "talk")]
@@ -322,10 +326,11 @@ impl<M: Machine> Handle<M> {
     }
 
     /// Returns a handle that does not keep the machine running. Give it to handlers and background threads: if they have a
-    /// clone instead, the end of `main` does not drop the last handle, and the member neither delivers its messages nor leaves.
+    /// clone or a store instead, the end of `main` does not drop the last handle, and the member neither delivers its messages
+    /// nor leaves.
     #[must_use]
     pub fn downgrade(&self) -> WeakHandle<M> {
-        WeakHandle { owner: Arc::downgrade(&self.owner), inner: self.owner.inner.downgrade() }
+        WeakHandle { inner: self.owner.inner.downgrade() }
     }
 
     /// Calls `f` with the machine and the current time, then immediately transmits what the machine has to send.
@@ -401,6 +406,8 @@ impl<M: Machine> Owner<M> {
         if let Some(thread) = thread.take() {
             // If the thread has panicked, the message was already printed to the standard error stream.
             let _ = thread.join();
+        } else {
+            block_on(self.inner.closed());
         }
     }
 }
@@ -410,7 +417,7 @@ impl<M: Machine> Drop for Owner<M> {
         if self.inner.is_forked() {
             // The thread does not exist here, so it can be neither joined nor detached.
             std::mem::forget(self.thread.get_mut().unwrap_or_else(PoisonError::into_inner).take());
-        } else if !self.leaves {
+        } else if self.shuts_down {
             self.shutdown();
         }
     }

@@ -74,7 +74,7 @@ pub use swim_talk::{
 #[allow(deprecated, reason = "former functions stay available")]
 pub use crate::deprecated::{serve, serve_many};
 use crate::driver::{drive, run};
-use crate::handle::TAKES_REQUESTS;
+use crate::handle::request_token;
 pub use crate::locks::{Lease, Locks};
 use crate::wait::{block_on, block_on_timeout};
 use crate::{Error, Events, Handle, WeakHandle};
@@ -95,8 +95,10 @@ pub type Builder = swim_driver::Builder<(Handle<Talk>, Events<Talk>)>;
 
 /// Configures a member that exchanges messages, in the same way as [`crate::member`]. Its handle also has the functions
 /// for messages. When the last handle is dropped, the member completes the requests in progress, for up to 1 s,
-/// delivers its messages, and then leaves. The drop blocks until they have arrived, for up to 8 s. On a thread that takes
-/// requests itself, it does not wait for their responses.
+/// delivers its messages, and then leaves. The drop blocks until the messages have arrived, for up to 8 s. It does not wait
+/// for any handler if its thread still has a [`Requests`] iterator, or a request to answer.
+///
+/// An [`OwnStore`], [`Locks`] and a [`Lease`] count as handles.
 pub fn member(cluster: &str, name: &str, keys: impl Into<Keyring>) -> Builder {
     Builder::talking(cluster, name, keys, |handle, events, driving| run(handle, events, driving, true))
 }
@@ -309,14 +311,22 @@ impl<Q, F: Format<Q>> Iterator for Subscription<Q, F> {
 ///
 /// The iterator blocks until the next request, and ends when this member has ended.
 #[must_use = "dropping it stops the service"]
-pub struct Requests<Q, A, F = Postcard>(swim_driver::talk::Requests<Q, A, F>);
+pub struct Requests<Q, A, F = Postcard> {
+    inner: swim_driver::talk::Requests<Q, A, F>,
+    /// Token of the thread that has opened this, or has last read it.
+    reader: Option<Arc<()>>,
+}
 
 impl<Q, A, F: Format<Q> + Format<A>> Requests<Q, A, F> {
     /// Blocks until the next request. Returns `None` after `timeout`, or if this member has ended.
     #[must_use]
     pub fn next_timeout(&mut self, timeout: Duration) -> Option<Incoming<Q, A, F>> {
-        TAKES_REQUESTS.set(true);
-        block_on_timeout(timeout, self.0.next()).flatten()
+        block_on_timeout(timeout, self.take_next()).flatten()
+    }
+
+    async fn take_next(&mut self) -> Option<Incoming<Q, A, F>> {
+        self.reader = Some(request_token());
+        Some(self.inner.next().await?.with_token(request_token()))
     }
 }
 
@@ -324,8 +334,7 @@ impl<Q, A, F: Format<Q> + Format<A>> Iterator for Requests<Q, A, F> {
     type Item = Incoming<Q, A, F>;
 
     fn next(&mut self) -> Option<Incoming<Q, A, F>> {
-        TAKES_REQUESTS.set(true);
-        block_on(self.0.next())
+        block_on(self.take_next())
     }
 }
 
@@ -337,7 +346,7 @@ impl<Q, F> fmt::Debug for Subscription<Q, F> {
 
 impl<Q, A, F> fmt::Debug for Requests<Q, A, F> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.fmt(f)
+        self.inner.fmt(f)
     }
 }
 
@@ -424,7 +433,7 @@ impl Handle<Talk> {
         F: Format<Q> + Format<A> + 'static,
     {
         let options = options.max_active(threads).blocking_handlers();
-        let requests = Requests(self.inner().requests_for_handler(topic, options)?);
+        let requests = Requests { inner: self.inner().requests_for_handler(topic, options)?, reader: None };
         let (requests, handle) = (Arc::new(Mutex::new(requests)), Arc::new(handle));
         for _ in 0..threads.max(1) {
             let (requests, handle) = (Arc::clone(&requests), Arc::clone(&handle));
@@ -479,7 +488,7 @@ impl Handle<Talk> {
         topic: &Topic<Q, A, F>,
         rules: SubscribeOptions,
     ) -> Result<Requests<Q, A, F>, RegisterError> {
-        self.inner().requests(topic, rules).map(Requests)
+        Ok(Requests { inner: self.inner().requests(topic, rules)?, reader: Some(request_token()) })
     }
 
     /// Returns whether the caller no longer waits for a response. A long-running handler should check this from time to

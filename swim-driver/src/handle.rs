@@ -3,7 +3,7 @@
 use std::fmt;
 use std::future::poll_fn;
 use std::ops::Deref;
-use std::sync::{Arc, PoisonError, Weak};
+use std::sync::{Arc, OnceLock, PoisonError, Weak};
 use std::task::Poll;
 use std::time::Duration;
 
@@ -65,6 +65,16 @@ impl<M: Machine> WeakHandle<M> {
     pub fn upgrade(&self) -> Option<Handle<M>> {
         self.owner.upgrade().map(|owner| Handle { owner })
     }
+
+    /// Returns a handle that does not keep the machine running, unless that has ended. For adapters whose threads end with
+    /// the process, so that `main` always has the last handle.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn upgrade_unowned(&self) -> Option<Handle<M>> {
+        let shared = self.shared.upgrade()?;
+        let is_running = !shared.lock_unless_forked()?.has_ended();
+        is_running.then(|| Handle { owner: Arc::new(Owner { shared, on_drop: None }) })
+    }
 }
 
 impl<M: Machine> Clone for WeakHandle<M> {
@@ -82,7 +92,15 @@ impl<M: Machine> fmt::Debug for WeakHandle<M> {
 /// Shared by all handles, but not by the driver.
 struct Owner<M: Machine> {
     shared: Arc<Shared<M>>,
+    /// `None` if these handles do not keep the machine running.
+    on_drop: Option<OnDrop<M>>,
+}
+
+/// Actions at the drop of the last handle.
+struct OnDrop<M: Machine> {
     farewell: Option<fn(&mut M, Instant)>,
+    /// Blocks while the machine leaves.
+    wait: OnceLock<fn(&LastDrop<M>)>,
 }
 
 /// # Members
@@ -445,7 +463,8 @@ impl<M: Membership> Handle<M> {
 /// # The machine and its driver
 impl<M: Machine> Handle<M> {
     pub(crate) fn new(shared: &Arc<Shared<M>>, farewell: Option<fn(&mut M, Instant)>) -> (Self, Events<M>) {
-        let owner = Owner { shared: Arc::clone(shared), farewell };
+        let owner =
+            Owner { shared: Arc::clone(shared), on_drop: Some(OnDrop { farewell, wait: OnceLock::new() }) };
         (Self { owner: Arc::new(owner) }, Events::new(Arc::clone(shared)))
     }
 
@@ -555,11 +574,13 @@ impl<M: Machine> Handle<M> {
         self.closed().await;
     }
 
-    /// Returns a view of the leave that follows the drop of the last handle. For adapters whose threads end with the process.
+    /// Makes the drop of the last handle call `wait` once it has begun the leave. That handle can also be inside another value,
+    /// such as a store. For adapters whose threads end with the process. Only the first call has an effect.
     #[doc(hidden)]
-    #[must_use]
-    pub fn last_drop(&self) -> LastDrop<M> {
-        LastDrop(Arc::clone(self.shared()))
+    pub fn on_last_drop(&self, wait: fn(&LastDrop<M>)) {
+        if let Some(on_drop) = &self.owner.on_drop {
+            let _first = on_drop.wait.set(wait);
+        }
     }
 
     /// Waits until the machine has ended, the driver has stopped, all descriptors are closed and the state is saved.
@@ -584,8 +605,9 @@ pub(crate) fn unexpected_end(node: &Node) -> Option<&Fact> {
 
 impl<M: Machine> Drop for Owner<M> {
     fn drop(&mut self) {
+        let Some(on_drop) = &self.on_drop else { return };
         if !self.shared.process.is_forked() {
-            match self.farewell {
+            match on_drop.farewell {
                 None => self.shared.lock().end(),
                 Some(farewell) => {
                     if self.shared.while_lent(farewell).is_none() {
@@ -597,6 +619,9 @@ impl<M: Machine> Drop for Owner<M> {
         }
         // Now, and not after the leave: the program may exit next, or block its runtime to start the member again.
         self.shared.close_state_file();
+        if let Some(wait) = on_drop.wait.get() {
+            wait(&LastDrop(Arc::clone(&self.shared)));
+        }
     }
 }
 

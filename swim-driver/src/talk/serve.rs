@@ -199,6 +199,7 @@ impl<Q, A, F: Format<Q> + Format<A>> Requests<Q, A, F> {
                         is_answered: false,
                         has_waited: AtomicBool::new(false),
                         tasks: OnceLock::new(),
+                        token: None,
                     };
                     return Poll::Ready(Some(Incoming { value, pending }));
                 }
@@ -214,6 +215,16 @@ impl<Q, A, F: Format<Q> + Format<A>> Stream for Requests<Q, A, F> {
 
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         self.poll_request(cx)
+    }
+}
+
+impl<Q, A, F> Incoming<Q, A, F> {
+    /// Keeps `token` until the request is answered or dropped. For adapters that count the requests of a thread.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_token(mut self, token: Arc<()>) -> Self {
+        self.pending.token = Some(token);
+        self
     }
 }
 
@@ -313,6 +324,8 @@ struct PendingRequest<A, F> {
     has_waited: AtomicBool,
     /// Those that share the request, and wait for its cancellation or for room. Most requests have none.
     tasks: OnceLock<Arc<Tasks>>,
+    /// See [`Incoming::with_token`].
+    token: Option<Arc<()>>,
 }
 
 impl<A, F: Format<A>> PendingRequest<A, F> {

@@ -12,8 +12,11 @@
 //! | load | the peer |
 //! |---|---|
 //! | `messages` | gets all that were just published, and sees the leave |
+//! | `store` | the same, although the program drops its store after its handle |
 //! | `late-seed` | gets a message, although it responds to the join only after the ending has begun |
 //! | `handler` | gets the response of a running handler, and sees the leave |
+//! | `weak-handle` | the same, although the handler has upgraded a weak handle |
+//! | `polled` | the same, although `main` has read the `requests` of another topic |
 //! | `stream` | gets an error on the endless response that it reads, and on the one that it writes |
 //! | `lock` | sees the leave, and finds the lock free |
 
@@ -25,7 +28,8 @@ use std::time::Duration;
 
 use adapter_std::State;
 use adapter_std::talk::{
-    CallErrorKind, Dest, LockConfig, SubscribeOptions, Subscription, TypedCallEvent, TypedDelivery,
+    CallErrorKind, Dest, LockConfig, StoreConfig, SubscribeOptions, Subscription, TypedCallEvent,
+    TypedDelivery,
 };
 use smol::stream::StreamExt;
 use smol::{Timer, channel};
@@ -39,7 +43,7 @@ use crate::timeout::TIMEOUT;
 pub(super) const GROUP: Group = Group {
     name: "ending",
     subjects: &["leave", "drop", "main", "cancel", "sigterm", "panic"],
-    cases: &["messages", "late-seed", "handler", "stream", "lock"],
+    cases: &["messages", "store", "late-seed", "handler", "weak-handle", "polled", "stream", "lock"],
     expected,
     program: |cell| Box::pin(program(cell)),
     observe,
@@ -61,10 +65,14 @@ fn expected(Cell { subject: ending, case: load, binding, .. }: Cell) -> Expected
         ("sigterm" | "panic", ..) | (_, Binding::Smol, _) => {
             "The process can exit without leaving, as in a crash."
         }
-        (_, Binding::Std, "lock") => "A handle or lease in another thread prevents the leave.",
-        (_, Binding::TokioMultiThread | Binding::TokioCurrentThread, "handler") => {
-            "Running requests fail with `Lost`."
+        (_, Binding::Std, "lock") => {
+            "A handle, store or lease in a handler or another thread prevents the leave."
         }
+        (
+            _,
+            Binding::TokioMultiThread | Binding::TokioCurrentThread,
+            "handler" | "weak-handle" | "polled",
+        ) => "Running requests fail with `Lost`.",
         (.., "lock") => "A task's lock stays taken until its lease expires.",
         _ => return Expected::Passes,
     })
@@ -79,14 +87,25 @@ async fn program(Cell { subject: ending, case: load, binding, .. }: Cell) {
     tracing_subscriber::fmt().init();
     // Only an endless handler is cut off, however busy the machine is.
     let leave_time = if load == "stream" { HANDLER_TIME } else { TIMEOUT };
+    // Declared first, so that it is dropped after the handle.
+    let store;
     let (member, _) = Member::start(binding, config(), leave_time);
+    store = (load == "store")
+        .then(|| on!(&member, handle => handle.store(StoreConfig::new())).expect("it opens"));
     let held = match load {
-        "messages" => publish(&member).await,
+        "messages" | "store" => publish(&member).await,
         "late-seed" => {
             on!(&member, handle => handle.tell(Dest::All, &NEWS, &String::new())).expect("it waits");
             Box::new(())
         }
-        "handler" => start_handler(&member).await,
+        "handler" | "weak-handle" => start_handler(&member, load == "weak-handle").await,
+        "polled" => {
+            if let Member::Blocking(handle) = &member {
+                let mut requests = handle.requests(&NEWS, SubscribeOptions::new()).expect("it serves");
+                assert!(requests.next_timeout(Duration::ZERO).is_none());
+            }
+            start_handler(&member, false).await
+        }
         "stream" => open_streams(&member).await,
         _ => hold_lock(&member, !matches!(ending, "drop" | "cancel")).await,
     };
@@ -102,11 +121,11 @@ async fn program(Cell { subject: ending, case: load, binding, .. }: Cell) {
         // Unlike `panic!`, this prints nothing.
         "panic" => resume_unwind(Box::new(())),
         "drop" => {
-            drop((held, member));
+            drop((held, member, store));
             pending::<()>().await;
         }
         "cancel" => {
-            cancel(held, member).await;
+            cancel(Box::new((held, store)), member).await;
             pending::<()>().await;
         }
         _ => pending().await,
@@ -142,11 +161,14 @@ async fn publish(member: &Member) -> Held {
     Box::new(())
 }
 
-async fn start_handler(member: &Member) -> Held {
+async fn start_handler(member: &Member, upgrades: bool) -> Held {
     let (start, started) = channel::unbounded();
+    let weak = member.downgrade();
     member.serve("serve", &WORK, move |_| {
+        let upgraded = upgrades.then(|| weak.upgrade());
         start.try_send(()).expect("the program waits");
         async {
+            let _upgraded = upgraded;
             Timer::after(HANDLER_TIME).await;
             Ok("done".into())
         }
@@ -214,7 +236,7 @@ fn observe(cell: Cell, is_promised: bool) {
     let peer = start_peer();
     let mut news = peer.subscribe(&[&NEWS], SubscribeOptions::new()).expect("an inbox");
     match cell.case {
-        "messages" => {
+        "messages" | "store" => {
             let _process = end(cell, &peer, |_| {});
             if is_promised {
                 expect_messages(&mut news, MESSAGES);
@@ -246,7 +268,7 @@ fn observe(cell: Cell, is_promised: bool) {
                 expect_messages(&mut news, 1);
             }
         }
-        "handler" => {
+        "handler" | "weak-handle" | "polled" => {
             let mut call = peer.ask_many(Dest::Any, &WORK, &String::new(), patiently());
             let _process = end(cell, &peer, |_| {});
             match call.next() {
