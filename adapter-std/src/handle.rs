@@ -181,7 +181,7 @@ impl<M: Membership> Handle<M> {
         self.owner.inner.get(member, key)
     }
 
-    /// Returns all registers of a member that is alive or suspected, sorted by key.
+    /// Returns the [listed](swim_core::Member::listed_registers) registers of a member that is alive or suspected, sorted by key.
     #[doc(alias = "tag")]
     #[must_use]
     pub fn registers(&self, member: &str) -> Vec<(Arc<str>, Value)> {
@@ -230,7 +230,7 @@ impl<M: Membership> Handle<M> {
     }
 
     /// Changes the address that the other members use, and keeps the registers. A member that chose its own address
-    /// does this automatically when the address of its host changes.
+    /// no longer does so from now on.
     ///
     /// # Errors
     ///

@@ -530,7 +530,7 @@ impl WeakHandle<Talk> {
 pub struct ResponseSender<A, F = Postcard>(swim_driver::talk::ResponseSender<A, F>);
 
 impl<A, F: Format<A>> ResponseSender<A, F> {
-    /// Sends a response. Blocks while the caller has more than 1 MiB to read.
+    /// Sends a response. Blocks while the caller has over 1 MiB to read, or up to 16 MiB on a high-latency link.
     ///
     /// # Errors
     ///

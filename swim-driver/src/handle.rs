@@ -333,10 +333,11 @@ impl<M: Membership> Handle<M> {
     /// requests in progress, for up to 1 s, and waits until all that it has sent or written has arrived: as long as bytes
     /// make progress, and for up to 8 s. Any member waits until another one has its writes to state channels.
     ///
-    /// Returns whether all has arrived, and the node has ended by itself: after others have confirmed that it left, or
-    /// after its [`leave_timeout`](swim_core::Config::leave_timeout). [`Node::leave_confirmations`] distinguishes the
-    /// two. A warning in the log says what has not arrived. If all other members have failed, a write that none of them is known to
-    /// have has not arrived.
+    /// Returns `true` if all data has arrived and the leave has completed. Otherwise a warning in the log names the missing data.
+    /// If all other members have failed, unconfirmed writes count as lost.
+    ///
+    /// The leave completes when other members confirm it, or after [`leave_timeout`](swim_core::Config::leave_timeout).
+    /// [`Node::leave_confirmations`] distinguishes the two.
     #[allow(clippy::must_use_candidate, reason = "a program that exits does not need the result")]
     pub async fn leave(&self) -> bool {
         self.leave_by(M::leave).await

@@ -30,6 +30,9 @@ const ERROR_PAUSE: Duration = Duration::from_millis(100);
 /// All members of a cluster need the same transport. It need not encrypt: members seal what they send with the key of the
 /// cluster.
 ///
+/// The member drops the transport shortly after [`leave`](crate::Handle::leave) or [`closed`](crate::Handle::closed) has
+/// returned. To restart a member at once, reuse the program's sockets instead of binding the port again.
+///
 /// Members know each other by the addresses on which they listen. So [`receive`](Self::receive) must return the address to
 /// which a response can be [sent](Self::send).
 pub trait Transport: Send + Sync + 'static {

@@ -21,7 +21,11 @@
 //! # Limits
 //!
 //! [`Options`] limit the number of clients, their queues, and the total length of all queues. What exceeds a limit is
-//! dropped and counted in [`Stats`]. Sending never waits: [`SendError::Full`] means that the receiver is too slow.
+//! dropped and counted in [`Stats`]. Sending never waits: [`SendError::Full`] means that a receiver is too slow.
+//!
+//! On Linux, unread responses over Unix sockets fill the server's send buffer, 208 KiB by default. One client that stops
+//! reading can therefore cause `Full` for all clients, until it reads or closes its socket. Raise `SO_SNDBUF` with
+//! [`Server::with_socket`] to make that rarer.
 //!
 //! Clients whose Unix sockets were closed make room for others. Over UDP, a server cannot detect that, and source
 //! addresses can be forged. A handler should therefore use [`recv_within`](Peer::recv_within) and return after a

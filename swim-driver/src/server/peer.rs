@@ -153,7 +153,8 @@ impl Sender {
         Some(Self { shared: Arc::clone(shared), addr: addr.clone(), to })
     }
 
-    /// Sends immediately, or fails. [`SendError::Full`] means that the client is too slow.
+    /// Sends immediately, or fails. [`SendError::Full`] means that this client is too slow, or
+    /// [another one](super#limits).
     pub fn send(&self, body: impl Encode) -> Result<(), SendError> {
         let datagram = body.encode().map_err(SendError::Encode)?;
         let socket = self.shared.socket().ok_or(SendError::Closed)?;

@@ -380,7 +380,7 @@ mod serve;
 impl Handle<Talk> {
     /// Returns the requests on a topic one by one. [`serve`](Self::serve) calls a handler for each instead.
     ///
-    /// A later service of the topic gets the new requests, for as long as it lasts.
+    /// If the topic is served again, new requests go to the later service. This stream resumes when that service stops.
     ///
     /// # Errors
     ///
@@ -468,8 +468,8 @@ impl Handle<Talk> {
 }
 
 impl WeakHandle<Talk> {
-    /// Like [`Handle::is_cancelled`], for a handler that must not keep its member running. A request stays open for its
-    /// time in the leave that follows the drop of the last handle.
+    /// Like [`Handle::is_cancelled`], for a handler that must not keep its member running. Dropping the last handle does not
+    /// cancel a running request, which gets the usual time to finish.
     #[must_use]
     pub fn is_cancelled(&self, request: &Request) -> bool {
         self.shared.upgrade().is_none_or(|shared| shared.is_cancelled(request))

@@ -399,7 +399,7 @@ impl<A, F> ResponseSender<A, F> {
 }
 
 impl<A, F: Format<A>> ResponseSender<A, F> {
-    /// Sends a response. Waits while the caller has more than 1 MiB to read.
+    /// Sends a response. Waits while the caller has over 1 MiB to read, or up to 16 MiB on a high-latency link.
     ///
     /// # Errors
     ///
