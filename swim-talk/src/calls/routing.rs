@@ -198,7 +198,7 @@ impl Calls {
         }
         if kind == CallErrorKind::Unreachable
             && request.relays < RELAYS_MAX
-            && let Some(relay) = cx.choose_relay(from)
+            && let Some(relay) = cx.choose_relay(from, peer)
         {
             let number =
                 self.add_request(cx, id, relay, alloc::vec![from], request.relays + 1, Binding::Early);

@@ -76,7 +76,7 @@ impl Context {
         match self.queue(to, lane, payload) {
             Ok(()) => Ok(()),
             Err(QueueError::Full) => Err(SendError::Full),
-            Err(QueueError::Unreachable(payload)) if can_relay => self.relay(to, 1, &payload),
+            Err(QueueError::Unreachable(payload)) if can_relay => self.relay(to, to, 1, &payload),
             Err(QueueError::Unreachable(payload)) => self.push_on_any_lane(to, payload),
         }
     }
@@ -129,12 +129,15 @@ impl Context {
 
 /// Relays.
 impl Context {
-    fn relay(&mut self, to: MemberId, hops: u8, payload: &Payload) -> Result<(), SendError> {
-        // Messages that were queued together take the same relay. Over two, one could overtake the other.
-        let relay = match self.relays.get(&to) {
-            Some(relay) if relay.until == self.now + RELAY_TIME => relay.member,
-            _ => self.choose_relay(to).ok_or(SendError::Unreachable)?,
-        };
+    /// Relays a message of this member after `failed`, its receiver or an earlier relay, could not be reached.
+    fn relay(
+        &mut self,
+        to: MemberId,
+        failed: MemberId,
+        hops: u8,
+        payload: &Payload,
+    ) -> Result<(), SendError> {
+        let relay = self.choose_relay(to, failed).ok_or(SendError::Unreachable)?;
         self.push_on_lane(relay, lane_of(payload), Payload::forward(self.id, hops, &[to], payload.encode()))?;
         self.on_relayed(to, payload.cargo);
         Ok(())
@@ -149,9 +152,16 @@ impl Context {
 
     /// Returns the relay to a member, unless there is a link to the member itself.
     pub(crate) fn relay_to(&self, to: MemberId, lane: Lane) -> Option<MemberId> {
+        let relay = self.valid_relay(to)?;
+        // The dial of the other lane has failed first. Messages that still wait for this one must not be overtaken.
+        let is_behind_queue = lane == Lane::Bulk && self.links.lanes.has_queued((to, lane));
+        if is_behind_queue || self.links.has_link(to, lane) { None } else { Some(relay) }
+    }
+
+    fn valid_relay(&self, to: MemberId) -> Option<MemberId> {
         let &Relay { member, until, epoch } = self.relays.get(&to)?;
         let is_valid = self.now < until && self.is_live(member) && epoch == self.epoch_of(to);
-        if is_valid && !self.links.has_link(to, lane) { Some(member) } else { None }
+        if is_valid { Some(member) } else { None }
     }
 
     /// Returns the members that have a relay, whether or not the next message would take it.
@@ -167,10 +177,14 @@ impl Context {
         }
     }
 
-    /// Chooses another relay to a live member, preferably one with a link.
-    pub(crate) fn choose_relay(&mut self, to: MemberId) -> Option<MemberId> {
+    /// Returns a relay to a live member after the route through `failed` has failed. A new one preferably has a link.
+    pub(crate) fn choose_relay(&mut self, to: MemberId, failed: MemberId) -> Option<MemberId> {
         if !self.is_live(to) {
             return None;
+        }
+        // Through another one, later messages could overtake those that this one still has.
+        if let Some(relay) = self.valid_relay(to).filter(|&relay| relay != failed) {
+            return Some(relay);
         }
         let last = self.relays.remove(&to).map(|relay| relay.member);
         let is_candidate = |member| member != to && Some(member) != last;
@@ -189,7 +203,7 @@ impl Context {
     pub(crate) fn on_undelivered(&mut self, member: MemberId, payload: &Payload) {
         let Header::Forward { author, hops, .. } = payload.header else {
             let sent = if is_relayed(payload) {
-                self.relay(member, 1, payload)
+                self.relay(member, member, 1, payload)
             } else {
                 self.push_on_any_lane(member, payload.clone())
             };
@@ -210,7 +224,7 @@ impl Context {
         if own.is_empty() {
             // The member was only the relay.
             for receiver in others {
-                if self.relay(receiver, hops + 1, &message).is_err() {
+                if self.relay(receiver, member, hops + 1, &message).is_err() {
                     self.give_up(receiver, payload.cargo);
                 }
             }
@@ -220,7 +234,7 @@ impl Context {
         for receiver in self.fan_out((from, hops), 0, others, &message) {
             self.lose(receiver, payload.cargo);
         }
-        if from != self.id || self.relay(member, hops + 1, &message).is_err() {
+        if from != self.id || self.relay(member, member, hops + 1, &message).is_err() {
             self.give_up(member, payload.cargo);
         }
     }

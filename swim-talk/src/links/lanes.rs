@@ -243,6 +243,10 @@ impl Lanes {
         lanes.any(|lane| lane.queue.has_request(call))
     }
 
+    pub(crate) fn has_queued(&self, key: LaneKey) -> bool {
+        self.get(key).is_some_and(|lane| !lane.is_empty())
+    }
+
     pub(super) fn has_partial(&self, key: LaneKey) -> bool {
         self.get(key).is_some_and(|lane| lane.queue.has_partial())
     }

@@ -29,6 +29,7 @@ mod per_member;
 mod prefixes;
 mod properties;
 mod recorded;
+mod relays;
 mod reports;
 mod restarts;
 mod schemas;

@@ -1,0 +1,67 @@
+//! Messages that travel through a relay or a forwarder, because two members cannot connect or there are many receivers.
+
+use sim::fault::{Firewall, Paths};
+use sim::{Cluster, NodeId};
+use swim_talk::{Bytes, CallOptions, Delivery, Dest, SubscribeOptions, TopicId, WhenFull};
+
+use crate::app::{App, Apps as _, ECHO, cluster, forwarding, id, ms, run};
+use crate::lifetime::flush;
+
+const TOPIC: TopicId = TopicId::new("test/relays", "raw");
+
+/// Blocks the connections between two groups. Datagrams pass, so no member is suspected.
+fn block(cluster: &mut Cluster<App>, some: &[NodeId], others: &[NodeId]) {
+    cluster.network.add_rule(Firewall::datagrams_only(Paths::between(&[some.to_vec(), others.to_vec()])));
+}
+
+fn subscribe(cluster: &mut Cluster<App>, nodes: &[NodeId], when_full: WhenFull) {
+    for &node in nodes {
+        cluster.open(node, &[TOPIC], SubscribeOptions::new().when_full(when_full));
+    }
+    run(cluster, ms(2_000));
+}
+
+/// Returns the numbers of delivered and of missed messages.
+fn account(app: &App) -> (usize, u64) {
+    let missed = app.delivered.iter().map(|(_, delivery)| match delivery {
+        Delivery::Missed { count, .. } => *count,
+        _ => 0,
+    });
+    (app.messages().count(), missed.sum())
+}
+
+/// The dial for the call fails first, while the first messages still wait for theirs.
+#[test]
+fn a_call_that_finds_a_relay_lets_no_message_overtake_the_queued_ones() {
+    let (mut cluster, nodes, _) = cluster(1, 3);
+    subscribe(&mut cluster, &nodes[1..2], WhenFull::Wait);
+    block(&mut cluster, &nodes[..1], &nodes[1..2]);
+    cluster.ask(nodes[0], Dest::One(id(1)), ECHO, "call", CallOptions::new());
+    run(&mut cluster, ms(1_000));
+    for _ in 0..50 {
+        cluster.tell(nodes[0], Dest::All, TOPIC, Bytes::new()).unwrap();
+        run(&mut cluster, ms(100));
+    }
+    run(&mut cluster, ms(5_000));
+    assert_eq!(account(cluster.app(nodes[1])), (50, 0));
+}
+
+/// Over two relays, later messages would overtake earlier ones.
+#[test]
+fn messages_and_calls_keep_the_relay_that_either_has_found() {
+    for (calls_first, seed) in [(true, 1), (false, 2)] {
+        let (mut cluster, nodes, _) = cluster(seed, 4);
+        block(&mut cluster, &nodes[..1], &nodes[1..2]);
+        for is_call in [calls_first, !calls_first] {
+            if is_call {
+                cluster.ask(nodes[0], Dest::One(id(1)), ECHO, "call", CallOptions::new());
+            } else {
+                cluster.tell(nodes[0], Dest::One(id(1)), TOPIC, Bytes::new()).unwrap();
+            }
+            run(&mut cluster, ms(1_000));
+        }
+        run(&mut cluster, ms(4_000));
+        let forwarded = [2, 3].map(|relay| cluster.app(nodes[relay]).talk.stats().messages_forwarded);
+        assert!(matches!(forwarded, [0, (2..)] | [(2..), 0]), "{forwarded:?}");
+    }
+}
