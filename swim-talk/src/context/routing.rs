@@ -32,7 +32,7 @@ pub(super) type Relays = BTreeMap<MemberId, Relay>;
 
 #[derive(Clone, Copy)]
 pub(crate) struct Relay {
-    pub(crate) member: MemberId,
+    member: MemberId,
     until: Instant,
     /// Epoch of the member that could not be reached. After a restart, it may be reachable.
     epoch: Option<Epoch>,
@@ -167,6 +167,12 @@ impl Context {
     /// Returns the members that have a relay, whether or not the next message would take it.
     pub(crate) fn relayed_members(&self) -> impl Iterator<Item = MemberId> {
         self.relays.iter().filter(|(_, relay)| self.now < relay.until).map(|(&member, _)| member)
+    }
+
+    /// Returns a member, and those whose relay it is.
+    pub(crate) fn reached_through(&self, member: MemberId) -> Vec<MemberId> {
+        let relayed = self.relays.iter().filter(|(_, relay)| relay.member == member).map(|(&to, _)| to);
+        core::iter::once(member).chain(relayed).collect()
     }
 
     /// Dials a member that has a relay, which is no longer used once that succeeds.

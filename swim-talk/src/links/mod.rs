@@ -121,6 +121,8 @@ pub(crate) enum LinkEvent {
     Undelivered(MemberId, Payload),
     /// Messages sent to the member may not have arrived.
     MaybeLost(MemberId),
+    /// All dials of a lane have failed. Follows an [`Undelivered`](Self::Undelivered) for each of its messages.
+    Unreachable(MemberId, Lane),
     /// A link to the member broke. Messages may be lost, and no response follows to requests that were sent.
     Broken {
         member: MemberId,

@@ -82,7 +82,7 @@ impl<T: Transport> Links<T> {
                 for payload in self.lanes.take_all(key) {
                     self.events.push_back(LinkEvent::Undelivered(key.0, payload));
                 }
-                self.events.push_back(LinkEvent::MaybeLost(key.0));
+                self.events.push_back(LinkEvent::Unreachable(key.0, key.1));
                 self.deadlines.insert((cooldown_end, LinkDeadline::Redial(key)));
             }
             DialVerdict::RemoveLane => drop(self.lanes.remove(key)),

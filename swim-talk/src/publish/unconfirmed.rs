@@ -59,10 +59,27 @@ impl Publisher {
 
     /// Handles the failure of a link, which may have lost messages to the member, or to others that it relays to.
     pub(crate) fn on_maybe_lost(&mut self, cx: &mut Context, member: MemberId) {
-        let relayed = cx.relays.iter().filter(|(_, relay)| relay.member == member).map(|(&to, _)| to);
-        let readers: Vec<MemberId> = core::iter::once(member).chain(relayed).collect();
-        for reader in readers {
+        let readers = cx.reached_through(member);
+        for &reader in &readers {
             self.windows.on_lost(reader);
+        }
+        self.confirm_series(cx, &readers);
+    }
+
+    /// Handles the failure of all dials of a lane, after its messages have taken a relay or were given up.
+    pub(crate) fn on_unreachable(&mut self, cx: &mut Context, member: MemberId, lane: Lane) {
+        // The window must still count messages that will be read. Each redial would otherwise admit another one.
+        if lane == Lane::Quick || cx.relay_to(member, lane).is_some() {
+            let readers = cx.reached_through(member);
+            self.confirm_series(cx, &readers);
+        } else {
+            self.on_maybe_lost(cx, member);
+        }
+    }
+
+    /// Lets readers learn the first and last sequence numbers of their recent series.
+    fn confirm_series(&mut self, cx: &mut Context, readers: &[MemberId]) {
+        for &reader in readers {
             let series = self.series_since(reader, cx.now - RECENT);
             // Ahead of queued messages, which the reader would otherwise take for the first ones.
             for &series in &series {

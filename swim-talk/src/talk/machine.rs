@@ -148,6 +148,11 @@ impl Talk {
                 publisher.on_maybe_lost(cx, member);
                 broadcasts.start_sync(cx);
             }
+            LinkEvent::Unreachable(member, lane) => {
+                cx.schemas.on_maybe_lost(member);
+                publisher.on_unreachable(cx, member, lane);
+                broadcasts.start_sync(cx);
+            }
             LinkEvent::Broken { member, epoch, carried_parts } => {
                 cx.schemas.on_maybe_lost(member);
                 publisher.on_maybe_lost(cx, member);

@@ -65,3 +65,34 @@ fn messages_and_calls_keep_the_relay_that_either_has_found() {
         assert!(matches!(forwarded, [0, (2..)] | [(2..), 0]), "{forwarded:?}");
     }
 }
+
+/// The publisher dials the subscriber again and again, for its broadcasts and to end the relay.
+#[test]
+fn a_failed_dial_does_not_open_the_window_of_a_subscriber_behind_a_relay() {
+    let (mut cluster, nodes, _) = cluster(1, 3);
+    subscribe(&mut cluster, &nodes[1..2], WhenFull::Wait);
+    block(&mut cluster, &nodes[..1], &nodes[1..2]);
+    cluster.with(nodes[1], |app, _| app.reads = false);
+    let mut sent = 0;
+    for _ in 0..9 {
+        while cluster.tell(nodes[0], Dest::All, TOPIC, vec![0; 100_000].into()).is_ok() {
+            sent += 1;
+        }
+        cluster.with(nodes[0], |app, now| app.talk.broadcast(now, ECHO, Bytes::new()).unwrap());
+        run(&mut cluster, ms(1_000));
+    }
+    assert_eq!(sent, 10, "one window");
+    cluster.read(nodes[1]);
+    run(&mut cluster, ms(5_000));
+    assert_eq!(cluster.tell(nodes[0], Dest::All, TOPIC, vec![0; 100_000].into()), Ok(1));
+}
+
+#[test]
+fn a_publisher_without_a_relay_does_not_wait_for_messages_that_it_has_given_up() {
+    let (mut cluster, nodes, _) = cluster(1, 2);
+    subscribe(&mut cluster, &nodes[1..], WhenFull::Wait);
+    block(&mut cluster, &nodes[..1], &nodes[1..]);
+    while cluster.tell(nodes[0], Dest::All, TOPIC, vec![0; 100_000].into()).is_ok() {}
+    run(&mut cluster, ms(5_000));
+    assert_eq!(cluster.tell(nodes[0], Dest::All, TOPIC, vec![0; 100_000].into()), Ok(1));
+}

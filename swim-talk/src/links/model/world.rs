@@ -614,7 +614,7 @@ impl World {
                     assert!(!self.is_lossless, "a stall loses nothing: a message is returned");
                     message.is_returned = true;
                 }
-                event @ (LinkEvent::MaybeLost(_) | LinkEvent::Broken { .. }) => {
+                event @ (LinkEvent::MaybeLost(_) | LinkEvent::Unreachable(..) | LinkEvent::Broken { .. }) => {
                     let is_broken = matches!(event, LinkEvent::Broken { .. });
                     assert!(
                         !(is_broken && self.is_lossless),
