@@ -207,6 +207,13 @@ impl Context {
 
     /// Finds another route for a message that was queued for a member which could not be reached.
     pub(crate) fn on_undelivered(&mut self, member: MemberId, payload: &Payload) {
+        // It was accepted already, and one relay may take the queues of several members. The total still limits them.
+        self.links.lanes.extra_per_lane = usize::MAX / 2;
+        self.reroute(member, payload);
+        self.links.lanes.extra_per_lane = 0;
+    }
+
+    fn reroute(&mut self, member: MemberId, payload: &Payload) {
         let Header::Forward { author, hops, .. } = payload.header else {
             let sent = if is_relayed(payload) {
                 self.relay(member, member, 1, payload)

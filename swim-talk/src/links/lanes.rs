@@ -58,7 +58,7 @@ pub(crate) struct Lanes {
     pub(super) queued: Usage,
     /// Bytes allowed beyond [`Budget::total_max`], for copies of one message, which share their memory.
     pub(crate) extra_total: usize,
-    /// Bytes allowed beyond [`Budget::lane_max`], for the same reason.
+    /// Bytes allowed beyond [`Budget::lane_max`], for the same reason, or for messages that move from another lane.
     pub(crate) extra_per_lane: usize,
     /// Copy of [`TalkConfig::long_messages`](crate::TalkConfig::long_messages).
     pub(crate) has_long_messages: bool,

@@ -96,3 +96,20 @@ fn a_publisher_without_a_relay_does_not_wait_for_messages_that_it_has_given_up()
     run(&mut cluster, ms(5_000));
     assert_eq!(cluster.tell(nodes[0], Dest::All, TOPIC, vec![0; 100_000].into()), Ok(1));
 }
+
+#[test]
+fn the_queues_of_several_members_fit_that_of_their_relay() {
+    let (mut cluster, nodes, _) = cluster(1, 7);
+    subscribe(&mut cluster, &nodes[2..], WhenFull::Wait);
+    // The publisher prefers a relay with a link.
+    cluster.tell(nodes[0], Dest::One(id(1)), ECHO, Bytes::new()).unwrap();
+    block(&mut cluster, &nodes[..1], &nodes[2..]);
+    for _ in 0..10 {
+        cluster.tell(nodes[0], Dest::All, TOPIC, vec![0; 100_000].into()).unwrap();
+    }
+    assert_eq!(flush(&mut cluster, nodes[0], ms(10_000)).1, Ok(()));
+    run(&mut cluster, ms(1_000));
+    for &node in &nodes[2..] {
+        assert_eq!(account(cluster.app(node)), (10, 0));
+    }
+}
