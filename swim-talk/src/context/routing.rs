@@ -317,6 +317,19 @@ impl Context {
         unsent
     }
 
+    /// Sends on a message that this member has received for others.
+    pub(crate) fn forward(
+        &mut self,
+        (author, hops): (MemberId, u8),
+        receivers: Vec<MemberId>,
+        payload: &Payload,
+    ) {
+        // The peer chooses the receivers, so their number alone must not raise the limit.
+        self.reserve_copies(receivers.len().min(self.config.max_direct), payload.size());
+        self.fan_out((author, hops), 0, receivers, payload);
+        self.reserve_copies(0, 0);
+    }
+
     /// Splits receivers into groups. The first member of each forwards the message to the others.
     pub(crate) fn groups(&self, salt: u64, receivers: Vec<MemberId>) -> Vec<Vec<MemberId>> {
         if receivers.len() <= self.config.max_direct {

@@ -159,6 +159,20 @@ impl Publisher {
         name: &str,
         body: &Bytes,
     ) -> usize {
+        cx.reserve_copies(receivers.len(), body.len() + OVERHEAD + name.len());
+        let reached = self.send_copies(cx, receivers, topic, name, body);
+        cx.reserve_copies(0, 0);
+        reached
+    }
+
+    fn send_copies(
+        &mut self,
+        cx: &mut Context,
+        receivers: Vec<MemberId>,
+        topic: &TopicId,
+        name: &str,
+        body: &Bytes,
+    ) -> usize {
         if receivers.len() <= cx.config.max_direct {
             let mut reached = 0;
             for member in receivers {
@@ -247,7 +261,6 @@ impl Publisher {
                 forwarded.push(id);
             }
         }
-        cx.reserve_copies(0, 0);
         if !forwarded.is_empty() {
             self.mark_unconfirmed(cx.now, Readers::Forwarded(topic.raw()), REPEAT_DELAY);
             unsent.extend(cx.fan_out((cx.id, 0), 0, forwarded, &payload));
@@ -255,6 +268,7 @@ impl Publisher {
                 series.forwarded = cx.links.lanes.last_ticket;
             }
         }
+        cx.reserve_copies(0, 0);
         for member in unsent {
             self.discard(cx, member, payload.cargo);
         }

@@ -275,7 +275,7 @@ impl Talk {
                 let local = self.cx.id;
                 let is_receiver = receivers.contains(&local);
                 receivers.retain(|&receiver| receiver != local && self.cx.is_live(receiver));
-                self.cx.fan_out((message.from, hops), 0, receivers, &message.to_payload());
+                self.cx.forward((message.from, hops), receivers, &message.to_payload());
                 if is_receiver {
                     self.on_forwarded(message);
                 }

@@ -113,3 +113,15 @@ fn the_queues_of_several_members_fit_that_of_their_relay() {
         assert_eq!(account(cluster.app(node)), (10, 0));
     }
 }
+
+/// Together they exceed the 64 MiB of all queues, but they share their memory.
+#[test]
+fn all_copies_of_a_long_message_are_queued() {
+    let all = Dest::matching(&|_| true);
+    for (size, to) in [(9, all), (13, all), (13, Dest::All)] {
+        let (mut cluster, nodes, _) = forwarding(1, size, 8);
+        subscribe(&mut cluster, &nodes[1..], WhenFull::DropOldest);
+        assert_eq!(cluster.tell(nodes[0], to, TOPIC, vec![0; 16 << 20].into()), Ok(size - 1));
+        assert_eq!(cluster.app(nodes[0]).talk.stats().queues_full, 0, "{size} members, {to:?}");
+    }
+}
