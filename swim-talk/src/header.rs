@@ -365,12 +365,15 @@ impl Path {
 pub(crate) enum Cargo {
     /// Nothing. No flush waits for it.
     Control,
-    /// A request, or an update of key-values. A flush waits for it, and the call or the store deals with its loss.
+    /// A request, an update of key-values, or a broadcast of another member. A flush waits for it, and the call, the store or a
+    /// fetch deals with its loss.
     Tracked,
     /// A response or a broadcast, whose loss soon stops to matter: the caller gets an error, and members fetch it.
     Transient,
     /// A message without a response.
     Message,
+    /// Such a message of another member. A flush waits for it, and its loss is only logged.
+    Foreign,
 }
 
 impl Cargo {
@@ -427,6 +430,17 @@ impl Payload {
     /// Marks a response that is not from the program.
     pub(crate) fn into_control(mut self) -> Self {
         Arc::make_mut(&mut self.0).cargo = Cargo::Control;
+        self
+    }
+
+    /// Marks a message or a broadcast of another member, whose loss fails no flush of this one.
+    pub(crate) fn into_foreign(mut self) -> Self {
+        let content = Arc::make_mut(&mut self.0);
+        content.cargo = match content.cargo {
+            Cargo::Message => Cargo::Foreign,
+            Cargo::Transient => Cargo::Tracked,
+            other => other,
+        };
         self
     }
 

@@ -12,6 +12,7 @@ use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use core::time::Duration;
 
+use bytes::Bytes;
 use swim_core::{Epoch, Instant, MemberId, State};
 
 use crate::context::{Context, Discard};
@@ -305,7 +306,7 @@ impl Context {
                 self.send(first, lane_of(payload), payload.clone())
             } else {
                 let message = encoded.get_or_insert_with(|| payload.encode()).clone();
-                self.send(first, lane_of(payload), Payload::forward(author, hops + 1, to, message))
+                self.send(first, lane_of(payload), self.wrap(author, hops + 1, to, message))
             };
             if sent.is_err() {
                 unsent.push(first);
@@ -315,6 +316,11 @@ impl Context {
             }
         }
         unsent
+    }
+
+    fn wrap(&self, author: MemberId, hops: u8, to: &[MemberId], message: Bytes) -> Payload {
+        let wrapped = Payload::forward(author, hops, to, message);
+        if author == self.id { wrapped } else { wrapped.into_foreign() }
     }
 
     /// Sends on a message that this member has received for others.

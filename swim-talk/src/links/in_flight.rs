@@ -45,6 +45,7 @@ pub(crate) struct Tally {
     pub(crate) tracked: u64,
     pub(crate) transient: u64,
     pub(crate) messages: u64,
+    pub(crate) foreign: u64,
 }
 
 impl Tally {
@@ -55,11 +56,12 @@ impl Tally {
             Cargo::Tracked => Self { tracked: count, ..none },
             Cargo::Transient => Self { transient: count, ..none },
             Cargo::Message => Self { messages: count, ..none },
+            Cargo::Foreign => Self { foreign: count, ..none },
         }
     }
 
     pub(crate) fn total(self) -> u64 {
-        self.tracked + self.transient + self.messages
+        self.tracked + self.transient + self.messages + self.foreign
     }
 
     pub(super) fn add(&mut self, queued: &Queued) {
@@ -76,6 +78,7 @@ impl Tally {
         self.tracked += other.tracked;
         self.transient += other.transient;
         self.messages += other.messages;
+        self.foreign += other.foreign;
     }
 
     fn starts_by(self, last: Ticket) -> bool {
@@ -246,7 +249,7 @@ impl<T: Transport> Links<T> {
     }
 
     pub(crate) fn lose(&mut self, member: MemberId, lost: Tally) {
-        if lost.transient + lost.messages > 0 {
+        if lost.transient + lost.messages + lost.foreign > 0 {
             self.lost.entry(member).or_default().merge(lost);
         }
     }

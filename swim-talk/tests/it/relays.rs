@@ -125,3 +125,20 @@ fn all_copies_of_a_long_message_are_queued() {
         assert_eq!(cluster.app(nodes[0]).talk.stats().queues_full, 0, "{size} members, {to:?}");
     }
 }
+
+#[test]
+fn a_relay_logs_the_messages_that_it_loses_and_its_own_flush_succeeds() {
+    let (mut cluster, nodes, _) = cluster(1, 3);
+    block(&mut cluster, &[nodes[0], nodes[2]], &nodes[1..2]);
+    cluster.tell(nodes[0], Dest::One(id(1)), TOPIC, Bytes::new()).unwrap();
+    run(&mut cluster, ms(10_000));
+    assert_loss_is_logged(&mut cluster, nodes[2]);
+    assert_eq!(flush(&mut cluster, nodes[2], ms(10_000)).1, Ok(()));
+}
+
+#[track_caller]
+fn assert_loss_is_logged(cluster: &mut Cluster<App>, relay: NodeId) {
+    assert!(cluster.app(relay).talk.stats().messages_lost > 0);
+    let warning = cluster.with(relay, |app, _| app.talk.next_warning()).unwrap().unwrap();
+    assert!(warning.starts_with("messages to \"m1\" may not have arrived"), "{warning}");
+}

@@ -101,9 +101,13 @@ impl Losses {
             if is_excused(cx, member) {
                 continue;
             }
-            if lost.messages > 0 {
+            if lost.messages + lost.foreign > 0 {
                 let cause = "it cannot be reached, its connection broke, or the queue to it was full";
-                cx.discard(Discard::Undelivered, member, lost.messages, &cause);
+                cx.discard(Discard::Undelivered, member, lost.messages + lost.foreign, &cause);
+            }
+            // Those of other members must not renew the time of an earlier loss.
+            if lost.messages + lost.transient == 0 {
+                continue;
             }
             let (messages, transient) = match self.by_member.get(&member) {
                 Some(loss) if cx.is_within(RECENT, loss.at) => (loss.messages, loss.transient),
