@@ -330,10 +330,18 @@ impl Context {
         receivers: Vec<MemberId>,
         payload: &Payload,
     ) {
+        let (receivers, mut unsent): (Vec<_>, Vec<_>) =
+            receivers.into_iter().partition(|&member| self.is_live(member));
         // The peer chooses the receivers, so their number alone must not raise the limit.
         self.reserve_copies(receivers.len().min(self.config.max_direct), payload.size());
-        self.fan_out((author, hops), 0, receivers, payload);
+        unsent.extend(self.fan_out((author, hops), 0, receivers, payload));
         self.reserve_copies(0, 0);
+        // Anything else is repeated or fetched.
+        if payload.cargo == Cargo::Message {
+            for member in unsent {
+                self.give_up(member, Cargo::Foreign);
+            }
+        }
     }
 
     /// Splits receivers into groups. The first member of each forwards the message to the others.

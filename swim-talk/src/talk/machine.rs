@@ -274,7 +274,7 @@ impl Talk {
             | Header::Broadcast(_) => {
                 let local = self.cx.id;
                 let is_receiver = receivers.contains(&local);
-                receivers.retain(|&receiver| receiver != local && self.cx.is_live(receiver));
+                receivers.retain(|&receiver| receiver != local);
                 self.cx.forward((message.from, hops), receivers, &message.to_payload());
                 if is_receiver {
                     self.on_forwarded(message);

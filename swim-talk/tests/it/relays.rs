@@ -142,3 +142,16 @@ fn assert_loss_is_logged(cluster: &mut Cluster<App>, relay: NodeId) {
     let warning = cluster.with(relay, |app, _| app.talk.next_warning()).unwrap().unwrap();
     assert!(warning.starts_with("messages to \"m1\" may not have arrived"), "{warning}");
 }
+
+#[test]
+fn a_relay_logs_the_messages_that_do_not_fit_its_queue() {
+    let (mut cluster, nodes, _) = cluster(1, 3);
+    block(&mut cluster, &[nodes[0], nodes[2]], &nodes[1..2]);
+    // The first message selects the relay, which then dials for 3.6 s.
+    for (len, pause) in [(0, 4_000), (3 << 20, 500), (3 << 20, 500)] {
+        cluster.tell(nodes[0], Dest::One(id(1)), TOPIC, vec![0; len].into()).unwrap();
+        run(&mut cluster, ms(pause));
+    }
+    assert_eq!(cluster.app(nodes[2]).talk.stats().queues_full, 1);
+    assert_loss_is_logged(&mut cluster, nodes[2]);
+}
