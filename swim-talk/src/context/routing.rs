@@ -3,8 +3,8 @@
 //!
 //! Up to 64 receivers get a message directly. More are split into 32 groups by the bits of their ids, and one member of
 //! each group forwards the message to the others. All senders use the same groups, so forwarders reuse their links, and
-//! different forwarders, so the load is spread. The list of receivers shrinks with each hop, so no message runs in
-//! circles.
+//! different forwarders, so the load is spread. A relay or forwarder that cannot reach a receiver passes the message to
+//! another relay. The hops are counted, so no message runs in circles.
 //!
 //! Each zone has its share of the groups, so a message crosses a border only once for each group there.
 
@@ -230,27 +230,57 @@ impl Context {
         let wrapped = payload.clone().into_received(self.id);
         let receivers: Vec<MemberId> = wrapped.receivers().collect();
         let (from, message) = match wrapped.unwrap_forwarded(author) {
-            Some(message) if hops < HOPS_MAX && !receivers.is_empty() => (message.from, message.to_payload()),
-            // It is malformed, has no hop left, or was on its last one.
+            Some(message) if hops < HOPS_MAX => (message.from, message.to_payload()),
+            // It is malformed, or has no hop left.
             _ => return self.give_up(member, payload.cargo),
         };
         let (own, others): (Vec<_>, Vec<_>) = receivers.into_iter().partition(|&receiver| receiver == member);
-        if own.is_empty() {
+        if own.is_empty() && !others.is_empty() {
             // The member was only the relay.
             for receiver in others {
-                if self.relay(receiver, member, hops + 1, &message).is_err() {
+                if from != self.id || self.relay(receiver, member, hops + 1, &message).is_err() {
                     self.give_up(receiver, payload.cargo);
                 }
             }
             return;
         }
-        // The member was a receiver that should have forwarded the message to the others.
+        // The member was a receiver, and should have forwarded the message to any others.
         for receiver in self.fan_out((from, hops), 0, others, &message) {
             self.lose(receiver, payload.cargo);
         }
-        if from != self.id || self.relay(member, member, hops + 1, &message).is_err() {
+        // Without receivers, a message of this member is a response to a forwarded call, which takes no relay.
+        let sent = if from == self.id && !own.is_empty() {
+            self.relay(member, member, hops + 1, &message)
+        } else {
+            self.pass_on(member, (from, hops), &message)
+        };
+        if sent.is_err() {
             self.give_up(member, payload.cargo);
         }
+    }
+
+    /// Lets a relay deliver a message of another member, whose receiver this one cannot reach. Its author never learns of that,
+    /// and would keep choosing this member.
+    fn pass_on(
+        &mut self,
+        to: MemberId,
+        (author, hops): (MemberId, u8),
+        payload: &Payload,
+    ) -> Result<(), SendError> {
+        // No relay reaches a suspected member either.
+        let is_alive = self.node.member_by_id(to).is_some_and(|member| member.state() == State::Alive);
+        if !is_alive || hops >= HOPS_MAX || !is_relayed(payload) {
+            return Err(SendError::Unreachable);
+        }
+        // Not the author, which would count the hops from 1 again.
+        let members = self.node.members().map(|member| member.name().id());
+        let candidates =
+            members.filter(|&member| member != to && member != author && self.is_forwarder(member));
+        // Rendezvous hashing: all messages take the same relay, so they keep their order.
+        let salt = mix(number(&self.id)) ^ number(&to);
+        let relay =
+            candidates.min_by_key(|member| mix(salt ^ number(member))).ok_or(SendError::Unreachable)?;
+        self.push_on_lane(relay, lane_of(payload), self.wrap(author, hops, &[to], payload.encode()))
     }
 
     fn give_up(&mut self, member: MemberId, cargo: Cargo) {
@@ -308,11 +338,20 @@ impl Context {
                 let message = encoded.get_or_insert_with(|| payload.encode()).clone();
                 self.send(first, lane_of(payload), self.wrap(author, hops + 1, to, message))
             };
-            if sent.is_err() {
-                unsent.push(first);
-                if !others.is_empty() {
-                    unsent.extend(self.fan_out((author, hops), salt, others.to_vec(), payload));
+            let Err(error) = sent else { continue };
+            // A wrapped message takes no relay, but the copy for the first member alone can.
+            let resent = match error {
+                SendError::Unreachable if !is_own => self.pass_on(first, (author, hops + 1), payload),
+                SendError::Unreachable if !others.is_empty() => {
+                    self.send(first, lane_of(payload), payload.clone())
                 }
+                _ => Err(error),
+            };
+            if resent.is_err() {
+                unsent.push(first);
+            }
+            if !others.is_empty() {
+                unsent.extend(self.fan_out((author, hops), salt, others.to_vec(), payload));
             }
         }
         unsent

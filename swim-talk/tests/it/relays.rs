@@ -155,3 +155,59 @@ fn a_relay_logs_the_messages_that_do_not_fit_its_queue() {
     assert_eq!(cluster.app(nodes[2]).talk.stats().queues_full, 1);
     assert_loss_is_logged(&mut cluster, nodes[2]);
 }
+
+#[test]
+fn a_relay_that_cannot_connect_to_the_receiver_passes_the_messages_on() {
+    for blocked in [2, 3] {
+        let (mut cluster, nodes, _) = cluster(1, 4);
+        subscribe(&mut cluster, &nodes[1..2], WhenFull::Wait);
+        // The sender prefers a relay with a link.
+        cluster.tell(nodes[0], Dest::One(id(blocked)), ECHO, Bytes::new()).unwrap();
+        block(&mut cluster, &[nodes[0], nodes[blocked]], &nodes[1..2]);
+        for _ in 0..50 {
+            cluster.tell(nodes[0], Dest::All, TOPIC, Bytes::new()).unwrap();
+            run(&mut cluster, ms(300));
+        }
+        run(&mut cluster, ms(10_000));
+        assert_eq!(account(cluster.app(nodes[1])), (50, 0), "m{blocked} is blocked");
+    }
+}
+
+#[test]
+fn a_forwarded_message_arrives_although_a_forwarder_cannot_connect() {
+    let to = Dest::matching(&|_| true);
+    for is_at_sender in [true, false] {
+        let (mut cluster, nodes, _) = forwarding(1, 7, 4);
+        subscribe(&mut cluster, &nodes[1..], WhenFull::DropOldest);
+        cluster.tell(nodes[0], to, TOPIC, Bytes::new()).unwrap();
+        // Until the links are closed as idle.
+        run(&mut cluster, ms(65_000));
+        let (forwarders, others): (Vec<NodeId>, Vec<NodeId>) =
+            nodes[1..].iter().partition(|&&node| cluster.app(node).talk.stats().messages_forwarded > 0);
+        if is_at_sender {
+            block(&mut cluster, &nodes[..1], &forwarders[..1]);
+        } else {
+            block(&mut cluster, &forwarders, &others[..1]);
+        }
+        for _ in 0..20 {
+            cluster.tell(nodes[0], to, TOPIC, Bytes::new()).unwrap();
+            run(&mut cluster, ms(300));
+        }
+        run(&mut cluster, ms(15_000));
+        for &node in &nodes[1..] {
+            assert_eq!(account(cluster.app(node)), (21, 0), "at the sender: {is_at_sender}");
+        }
+    }
+}
+
+#[test]
+fn a_message_that_no_member_can_deliver_is_given_up_once() {
+    let (mut cluster, nodes, _) = cluster(1, 5);
+    block(&mut cluster, &nodes[..4], &nodes[4..]);
+    cluster.tell(nodes[0], Dest::One(id(4)), TOPIC, Bytes::new()).unwrap();
+    run(&mut cluster, ms(20_000));
+    let warnings =
+        nodes.iter().filter_map(|&node| cluster.with(node, |app, _| app.talk.next_warning()).unwrap());
+    assert_eq!(warnings.count(), 1);
+    assert_eq!(cluster.app(nodes[0]).talk.stats().messages_forwarded, 0, "it does not return to its author");
+}
