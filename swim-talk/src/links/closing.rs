@@ -251,12 +251,15 @@ impl<T: Transport> Links<T> {
 
     /// Rule "no earlier epoch": drops the links to earlier epochs of a member.
     pub(crate) fn break_older_epochs(&mut self, cx: &mut LinkContext<'_, T>, member: MemberId, epoch: Epoch) {
-        // A dial learns the epoch of its peer from the handshake, so it may have reached the new process. If that has not
+        // Until its handshake shows the epoch, a dial may have reached the new process. If that has not
         // responded for a while, it is the old one, and the lane would wait for it for many seconds.
         let is_older = |link: &Link<T::Wire>| {
-            let has_reached = matches!(link.state, LinkState::Connected | LinkState::Requested { .. });
-            let hangs = has_reached && link.unused(cx.now) >= FIRST_DIAL_TIMEOUT;
-            link.wire.peer() == member && link.wire.epoch() < epoch && (hangs || !link.state.is_opening())
+            let is_known = match link.state {
+                LinkState::Connected => link.unused(cx.now) >= FIRST_DIAL_TIMEOUT,
+                LinkState::Requested { .. } => true,
+                _ => !link.state.is_opening(),
+            };
+            link.wire.peer() == member && link.wire.epoch() < epoch && is_known
         };
         for stream in self.streams_where(is_older) {
             self.step(cx, stream, Input::Break);

@@ -523,3 +523,23 @@ fn a_burst_of_broadcasts_crosses_a_slow_link_about_once() {
     let sent: usize = nodes.iter().map(|&node| cluster.app(node).bytes_sent).sum();
     assert!(sent < 2 * 30 * 8_000 * 3 / 2, "{sent} bytes");
 }
+
+/// The old process has accepted the link, and its confirmation arrives after the restart has become known.
+#[test]
+fn a_link_that_is_being_opened_to_an_earlier_process_takes_no_message() {
+    let (mut cluster, nodes, runs) = cluster(74, 2);
+    cluster.network.set_kernel(Kernel::Linux);
+    cluster.network.set_link(nodes[1], nodes[0], Link { latency: ms(200)..=ms(200), loss: 0.0 });
+    cluster.tell(nodes[0], Dest::One(id(1)), NEWS, "before".into()).unwrap();
+    let has_accepted = |cluster: &Cluster<App>| cluster.app(nodes[1]).talk.stats().links_opened > 0;
+    cluster.run_until(cluster.now() + ms(5_000), has_accepted).unwrap();
+    run(&mut cluster, ms(1));
+    drop(cluster.vanish(nodes[1]));
+    cluster.network.set_link(nodes[1], nodes[0], Link::default());
+    cluster.network.rejoin(nodes[1]);
+    cluster.restart(nodes[1], |seed, now| member(1, 2, true, &runs, seed, now));
+    run(&mut cluster, ms(100));
+    cluster.tell(nodes[0], Dest::One(id(1)), NEWS, "after".into()).unwrap();
+    run(&mut cluster, ms(5_000));
+    assert_eq!(cluster.app(nodes[1]).bodies().last(), Some(&Bytes::from("after")));
+}

@@ -186,8 +186,6 @@ pub(super) fn tells(world: &mut World, end: End) {
     let [_, has_peer] = world.interrupt(end);
     match end {
         End::Error => answer(world, &jobs, &RawResponse::Fault(CallErrorKind::Refused.into())),
-        // With several restarts per second, the next jobs can count as `Missed`, and no handler would start.
-        End::Restart(_) => world.run(Duration::from_secs(1)),
         End::Cancellation => {
             let service = world.service;
             world.service = world.with(PEER, |talk, now| {
