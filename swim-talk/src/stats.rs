@@ -31,7 +31,7 @@ counters! {
     links_replaced,
     /// Links rejected because of a limit.
     links_refused,
-    /// Messages lost with a link, or because the member could not be reached.
+    /// Messages lost with a link, because the member could not be reached, or in a full queue while they were forwarded.
     messages_lost,
     /// Long messages of which only a part was received, because their link ended.
     messages_cut,

@@ -50,9 +50,9 @@ pub enum WhenFull {
     DropOldest,
     /// Drops the new message.
     DropNewest,
-    /// Applies backpressure: publishers wait until there is room. If the inbox is not read for 10 s, they skip it. It
-    /// holds [1 MiB](crate::TalkConfig::backpressure_window) for each sender and subscribed topic, even beyond the limits
-    /// of [`SubscribeOptions`].
+    /// Applies backpressure: a publisher waits while one [window](crate::TalkConfig::backpressure_window) of its messages on a
+    /// subscribed topic is unread, by default 1 MiB. The inbox holds them even beyond the limits of [`SubscribeOptions`]. If it
+    /// is not read for 10 s, publishers skip it.
     ///
     /// Only messages to all subscribers wait. Broadcasts and messages to selected members are dropped as with
     /// [`DropNewest`](Self::DropNewest), once they exceed both those limits and two such windows.

@@ -358,7 +358,7 @@ impl Talk {
     ///
     /// # Errors
     ///
-    /// [`SendError`] if no member will receive the message. It is [`Full`](SendError::Full) if the send queue to the one receiver
+    /// [`SendError`] if the message is not accepted. It is [`Full`](SendError::Full) if the send queue to the one receiver
     /// is full, and for [`Dest::All`] while a subscriber applies [backpressure](crate::WhenFull::Wait).
     pub fn tell(
         &mut self,
@@ -485,7 +485,8 @@ impl Talk {
     ///
     /// # Errors
     ///
-    /// [`SendError::TooLong`] for more than 64 KiB, and [`SendError::Leaving`].
+    /// [`SendError::TooLong`] for more than 64 KiB, [`SendError::Full`] once 256 broadcasts or 1 MiB wait for the join, and
+    /// [`SendError::Leaving`].
     pub fn broadcast(&mut self, now: Instant, topic: TopicId, body: Bytes) -> Result<Stamp, SendError> {
         self.broadcast_named(now, topic, "", body)
     }

@@ -66,7 +66,7 @@ impl Talk {
     ///
     /// # Errors
     ///
-    /// [`TypedSendError`] if no member will receive it.
+    /// [`TypedSendError`] if it is not accepted. No member receives it then.
     #[doc(alias = "pubsub")]
     pub fn publish_value<Q, A, F: Format<Q>>(
         &mut self,
@@ -83,7 +83,7 @@ impl Talk {
     ///
     /// # Errors
     ///
-    /// [`TypedSendError`] if no member will receive it.
+    /// [`TypedSendError`] if it is not accepted. No member receives it then.
     pub fn tell_value<Q, A, F: Format<Q>>(
         &mut self,
         now: Instant,
@@ -101,7 +101,7 @@ impl Talk {
     ///
     /// # Errors
     ///
-    /// [`TypedSendError`] if no member will receive it.
+    /// [`TypedSendError`] if it is not accepted. No member receives it then.
     pub fn broadcast_value<Q, A, F: Format<Q>>(
         &mut self,
         now: Instant,
