@@ -513,7 +513,7 @@ fn a_call_to_the_nearest_members_counts_only_servers() {
 }
 
 #[test]
-fn a_dropped_call_that_runs_to_its_end_still_sends_its_requests() {
+fn a_dropped_call_to_many_that_runs_to_its_end_still_sends_its_requests() {
     // They wait for the join, or for room in the send queue.
     for (start, len, count) in [(0, 0, 1), (3, 1 << 20, 6)] {
         for (options, runs) in [(CallOptions::new().run_to_end(), count), (CallOptions::new(), 0)] {
@@ -533,6 +533,20 @@ fn a_dropped_call_that_runs_to_its_end_still_sends_its_requests() {
             assert_eq!(jobs.counts(), (runs, runs), "{options:?}");
         }
     }
+}
+
+#[test]
+fn a_dropped_call_to_one_member_that_still_waits_for_a_server_never_runs() {
+    let mut cluster = Cluster::new(1);
+    cluster.spawn("caller", |cluster| async move {
+        let options = CallOptions::keep_trying(secs(30)).run_to_end();
+        drop(cluster.ask_with(Dest::Any, &WORK, &String::new(), options));
+        pending().await
+    });
+    cluster.run_for(secs(1));
+    let jobs = Jobs::spawn(&mut cluster, 1, millis(100));
+    cluster.run_for(secs(9));
+    assert_eq!(jobs.counts(), (0, 0));
 }
 
 #[test]

@@ -154,8 +154,10 @@ impl Call {
 
     /// Returns whether a cancellation only detaches the call, so that it still sends the requests that no member has accepted.
     pub(super) fn outlives_cancellation(&self) -> bool {
-        // A stalled stream would keep the growth of its window from other calls until its deadline.
+        // All members should do the work, also those that are slower to reach than the first to respond. A single request that still
+        // waits here is dropped, which sheds load. A stalled stream would keep the growth of its window until its deadline.
         self.options.runs_to_end
+            && matches!(self.to, Callee::Many(_))
             && self.forwarded().is_none()
             && self.parts.values().all(|parts| parts.reserved() == 0)
     }

@@ -140,9 +140,9 @@ impl CallOptions {
         Self::new().timeout(limit).wait_for_handler(limit).idempotent()
     }
 
-    /// Lets the call continue until its timeout when it is cancelled, for instance if the caller needs only the first
-    /// responses, but all members should do the work. Its responses and errors are then dropped without a report, and a later
-    /// crash causes no retry.
+    /// Lets handlers continue until the timeout when the call is cancelled, for instance if the caller needs only the first
+    /// responses, but all members should do the work. Its responses and errors are then dropped without a report. A call to many
+    /// members still sends its remaining requests. A call to one member drops its request if that has not been sent yet.
     ///
     /// Requests that a member has accepted also run if this member leaves or fails, except on releases before 0.10. Other
     /// requests are lost then, and a flush does not wait for their acceptance.
