@@ -2,8 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use applications::history::{History, Inbox, Item, Job, Place, Reply};
+use applications::history::{Claim, History, Inbox, Item, Job, Place, Reply};
 use applications::oracle::Facts;
+use applications::plan::To;
 use applications::{Outcome, Plan};
 
 use crate::seen::{Figure, Measure, Run, Seen};
@@ -14,6 +15,15 @@ pub fn measure(plan: &Plan, history: &History) -> Run {
     measure_calls(history, &mut seen);
     measure_state(history, &mut seen);
     for claim in &history.claims {
+        // A try has to fail once another member has its turn, which a release that starves waiters puts off.
+        let is_turn_of = |other: &Claim| {
+            other.process != claim.process && other.began <= claim.began && claim.began < other.held_until
+        };
+        if matches!(&claim.result, Some((_, Err(kind))) if kind == "Held")
+            && history.claims.iter().any(is_turn_of)
+        {
+            continue;
+        }
         seen.expect("lock", 1);
         if let Some((at, result)) = &claim.result {
             seen.end("lock", result.clone().map(|_| at - claim.began));
@@ -83,15 +93,30 @@ fn measure_messages(history: &History, seen: &mut Seen) {
 
 fn measure_calls(history: &History, seen: &mut Seen) {
     // The error of a failing handler is what its caller should get.
-    let refuses =
-        history.inboxes.iter().any(|inbox| inbox.service().is_some_and(|step| step.failure.is_some()));
+    let refuses = |member: Option<&str>| {
+        let is_named =
+            |inbox: &&Inbox| member.is_none_or(|name| history.processes[inbox.process].name == name);
+        history
+            .inboxes
+            .iter()
+            .filter(is_named)
+            .any(|it| it.service().is_some_and(|step| step.failure.is_some()))
+    };
     for call in history.calls.iter().filter(|call| call.step.drop_ms == 0) {
         let what = if call.step.ask_many { "stream" } else { "call" };
         let error = call.replies.iter().find_map(|reply| match reply {
+            // Before 0.10, a handler that the end of `main` had dropped seemed to refuse its request.
+            Reply::Error { kind, from, .. } if kind == "Refused" && !refuses(from.as_deref()) => {
+                Some("Lost".into())
+            }
+            // Before 0.10, the nearest subscriber rejected a call whose nearest server had crashed.
+            Reply::Error { kind, .. } if kind == "NoHandler" && matches!(call.step.to, Some(To::Nearest)) => {
+                Some("Unreachable".into())
+            }
             Reply::Error { kind, .. } => Some(kind.clone()),
             _ => None,
         });
-        if refuses && error.as_deref() == Some("Refused") {
+        if error.as_deref() == Some("Refused") {
             continue;
         }
         seen.expect(what, 1);

@@ -32,6 +32,10 @@ impl Runs {
         self.runs[0].figures.get(measure).copied().unwrap_or_default()
     }
 
+    pub fn first_outcomes(&self) -> &[String] {
+        &self.runs[0].outcomes
+    }
+
     pub fn measures(&self) -> BTreeSet<&Measure> {
         self.runs.iter().flat_map(|run| run.figures.keys()).collect()
     }

@@ -41,8 +41,8 @@ usage: tests/compare/run [--strict] COMMAND SEEDS...    for example: days 0..100
 
   --strict      requires the same outcomes, at the same times, and the same bytes on the network
 
-A single seed also prints the figures of its first run. The exit code is 1 if a seed is worse than with the last release, or
-with --strict if it differs.";
+A single seed also prints the figures of its first run, and writes its histories to target/compare. The exit code is 1 if a
+seed is worse than with the last release, or with --strict if it differs.";
 
 struct Release {
     version: &'static str,
@@ -166,6 +166,10 @@ fn compare_runs(
         Mode::Strict => differences(&mut new, &mut old),
     };
     if prints_figures {
+        for runs in [&new, &old] {
+            let file = format!("target/compare/{}.txt", runs.version);
+            std::fs::write(&file, runs.first_outcomes().join("\n")).expect("the folder of the build exists");
+        }
         println!("{plan}\n{:>9} {:>9}", new.version, old.version);
         for measure in &new.measures() | &old.measures() {
             println!("{:9.3} {:9.3}  {measure:?}", new.first(measure).value, old.first(measure).value);
