@@ -188,6 +188,8 @@ impl Locks {
         // In a large cluster, most members have never been pinged. The preset says how distant they can be.
         let assumed = cx.node.config().probe_timeout / 2;
         let round_trip = |&(voter, is_live): &(MemberId, bool)| match cx.round_trip(voter) {
+            // The voters are not known yet, and the join takes round trips, too.
+            None if cx.is_joining() => Some(assumed),
             // On an open link, the response takes one round trip only.
             None if is_live && !cx.links.has_link(voter, Lane::Quick) => Some(assumed),
             measured => measured,
@@ -395,6 +397,12 @@ impl Locks {
             if is_live != was_live {
                 self.voters[index].1 = is_live;
                 self.step_holder(cx, holder::Input::Reachable(index, is_live));
+                // A listing may have started before the join.
+                for (&number, listing) in &self.listings {
+                    if is_live && cx.now < listing.until {
+                        self.send(cx, voter, &Message::ListRequest { run: self.run, listing: number });
+                    }
+                }
             }
         }
     }

@@ -94,6 +94,27 @@ fn a_try_waits_for_distant_voters_that_were_never_pinged() {
     assert!(!matches!(world.state(4, claim), ClaimState::Ended(LockError::NoMajority { .. })));
 }
 
+#[test]
+fn a_try_before_the_join_waits_for_distant_voters() {
+    let mut world = world();
+    world.cluster.network.set_links(Link { latency: ms(100)..=ms(101), loss: 0.0 });
+    world.restart(4);
+    let claim = world.claim(4, "job", Some(Duration::ZERO));
+    world.run(ms(2_500));
+    world.token(4, claim);
+}
+
+#[test]
+fn a_listing_before_the_join_reaches_the_voters_after_it() {
+    let mut world = world();
+    world.claim(3, "job", None);
+    world.restart(4);
+    let listing = world.with(4, Talk::list_locks).unwrap();
+    world.run(ms(200));
+    let locks = world.with(4, |talk, _| talk.poll_lock_listing(listing));
+    assert_eq!(locks.map(|locks| locks.unwrap().len()), Some(1));
+}
+
 #[depth::large_test]
 fn each_round_of_tries_in_the_same_instant_has_one_winner_at_any_distance() {
     for (latency, rounds) in [(1, 500), (20, 500), (300, 10)] {
