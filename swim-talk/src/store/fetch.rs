@@ -196,6 +196,15 @@ impl Fetcher {
         }
     }
 
+    /// Ends all refusals, because a limit has risen. Those copies count as behind until a new response decides.
+    pub(super) fn end_refusals(&mut self) {
+        for retry in self.behind.values_mut() {
+            if matches!(retry.reason, Reason::Refused(_)) {
+                retry.reason = Reason::Announced;
+            }
+        }
+    }
+
     /// Ends the backoff for an owner whose copy has reached this version.
     pub(super) fn on_progress(&mut self, owner: MemberId, reached: Version) {
         let Some(retry) = self.behind.get_mut(&owner) else { return };

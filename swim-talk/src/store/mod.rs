@@ -231,9 +231,14 @@ impl Store {
     }
 
     pub(crate) fn configure(&mut self, now: Instant, change: impl FnOnce(StoreConfig) -> StoreConfig) {
-        self.copies.config = change(self.copies.config);
+        let before = self.copies.config;
+        let after = change(before);
+        self.copies.config = after;
         self.copies.next_review = Some(now);
         self.fetcher.retry_refused(now, |_, _| true);
+        if after.max_bytes > before.max_bytes || after.max_total_bytes > before.max_total_bytes {
+            self.fetcher.end_refusals();
+        }
     }
 
     pub(crate) fn view(&self, member: MemberId) -> Option<StoreView<'_>> {

@@ -599,6 +599,25 @@ fn a_copy_that_exceeds_a_limit_is_reported_and_marked_as_refused() {
 }
 
 #[test]
+fn a_wait_for_the_stores_follows_a_raised_limit() {
+    let refused = Err(StoreError::Refused { member: id(0) });
+    for (max_bytes, expected) in [(30_000, Ok(None)), (15_000, refused)] {
+        let (mut cluster, nodes, _) = with_stores(26, 2);
+        let limit = |app: &mut App, now, max| app.talk.configure_store(now, |config| config.max_bytes(max));
+        cluster.with(nodes[1], |app, now| limit(app, now, 10_000)).unwrap().unwrap();
+        write(&mut cluster, nodes[0], StoreWrite::new().set("large", vec![0; 20_000]));
+        run(&mut cluster, ms(1_000));
+        cluster.with(nodes[1], |app, now| {
+            assert_eq!(app.talk.wait_for_stores(), refused);
+            limit(app, now, max_bytes).unwrap();
+            assert!(matches!(app.talk.wait_for_stores(), Ok(Some(_))), "it waits for the new request");
+        });
+        run(&mut cluster, ms(100));
+        assert_eq!(cluster.with(nodes[1], |app, _| app.talk.wait_for_stores()), Some(expected));
+    }
+}
+
+#[test]
 fn a_distant_reader_that_opens_its_store_late_catches_up_with_a_steady_writer() {
     // On both networks, publications overtake the longer responses.
     for (kernel, bandwidth) in [(Kernel::Kind, None), (Kernel::Linux, Some(600_000))] {
