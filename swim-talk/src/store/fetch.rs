@@ -65,7 +65,7 @@ pub(super) struct Fetcher {
     /// Owners whose last changes are missing here.
     behind: BTreeMap<MemberId, Retry>,
     call: Option<OpenCall>,
-    /// Whether a member has sent all that it had, including the values of failed members.
+    /// Whether a member has sent all that it had, including the values of failed members, and no live owner was left to ask.
     has_joined: bool,
 }
 
@@ -362,7 +362,8 @@ impl Fetcher {
     }
 
     /// Returns the next complete update, or the reason why the response was given up.
-    pub(super) fn next(&mut self, services: &mut Services<'_>, max_bytes: usize) -> Option<Fetched> {
+    pub(super) fn next(&mut self, services: &mut Services<'_>, copies: &Copies) -> Option<Fetched> {
+        let max_bytes = copies.config.max_bytes;
         let Services { cx, calls, .. } = services;
         loop {
             let call = self.call.as_mut()?;
@@ -379,13 +380,22 @@ impl Fetcher {
                 matches!(fetched, Some(Fetched::TooLarge(..) | Fetched::Received(Received::Malformed)));
             if is_last || has_failed {
                 calls.cancel(cx, call.id.0);
-                self.has_joined |= !has_failed;
                 self.end_call(cx);
+                // A callee that lacks the store of a live owner may be new, too, and lack the departed ones as well.
+                self.has_joined = self.has_joined || !has_failed && !self.has_unasked_owner(cx, copies);
             }
             if fetched.is_some() {
                 return fetched;
             }
         }
+    }
+
+    /// Returns whether the whole store of a live owner is missing, and that owner has not been asked for it yet.
+    fn has_unasked_owner(&self, cx: &Context, copies: &Copies) -> bool {
+        self.behind.iter().any(|(&owner, retry)| {
+            let is_refused = matches!(retry.reason, Reason::Refused(_));
+            retry.attempts <= 1 && !is_refused && cx.is_live(owner) && copies.get(owner).is_none()
+        })
     }
 }
 

@@ -363,7 +363,7 @@ impl Store {
     /// Does everything that is due.
     pub(crate) fn process(&mut self, services: &mut Services<'_>) {
         // Responses first: a publication that has arrived together with one continues it, and would be dropped as a gap.
-        while let Some(fetched) = self.fetcher.next(services, self.copies.config.max_bytes) {
+        while let Some(fetched) = self.fetcher.next(services, &self.copies) {
             match fetched {
                 Fetched::Received(received) => self.handle(services.cx, received),
                 Fetched::TooLarge(owner, run) => {

@@ -6,6 +6,7 @@ use swim_core::Instant;
 use swim_talk::{Bytes, Dest, StoreConfig, StoreStatus, StoreWrite, TopicId};
 
 use crate::app::{App, Apps as _, Members, Runs, addr, cluster, id, member, ms, run};
+use crate::lifetime::leave;
 use crate::stores::{open, values, with_stores, write};
 
 fn with_config(seed: u64, size: usize, config: StoreConfig) -> Members {
@@ -47,6 +48,26 @@ fn play(text: &str, seeds: u64) {
 
 fn status(cluster: &Cluster<App>, node: NodeId, owner: usize) -> StoreStatus {
     cluster.app(node).talk.store_status(id(owner))
+}
+
+#[test]
+fn members_that_start_together_have_the_values_of_a_departed_owner_when_their_stores_are_ready() {
+    for seed in depth::cases(0..20) {
+        let (mut cluster, nodes, runs) = with_config(seed, 2, StoreConfig::new());
+        leave(&mut cluster, nodes[1], None);
+        let mut waiting: Vec<_> = (2..6)
+            .map(|number| add(&mut cluster, &runs, number, StoreConfig::new(), StoreWrite::new()))
+            .collect();
+        for _ in 0..500 {
+            run(&mut cluster, ms(1));
+            waiting.retain(|&node| {
+                let is_ready = cluster.with(node, |app, _| app.talk.wait_for_stores()) == Some(Ok(None));
+                assert!(!is_ready || values(&cluster, node, id(1)).len() == 1, "seed {seed}: {node}");
+                !is_ready
+            });
+        }
+        assert!(waiting.is_empty(), "seed {seed}");
+    }
 }
 
 #[test]
