@@ -14,6 +14,7 @@ use swim_core::{Epoch, Instant, Member, MemberId};
 use crate::calls::CallEvent;
 use crate::context::Context;
 use crate::message::CallId;
+use crate::store::copies::Copies;
 use crate::store::fetch::send;
 use crate::store::replica::Version;
 use crate::store::wire::{Part, Request};
@@ -57,6 +58,8 @@ struct Holder {
     epoch: Epoch,
     /// Number of the last change that it is known to have; 0 for the empty store of this run.
     confirmed: Option<u64>,
+    /// Set if it is known to lack the wanted change, unlike a member that has not responded.
+    is_behind: bool,
     state: State,
     pause: Duration,
 }
@@ -84,6 +87,11 @@ impl Handoff {
         self.holders.values().any(|holder| holder.confirmed >= Some(number))
     }
 
+    /// Returns whether members are asked, and each one is known to lack the wanted change.
+    pub(super) fn are_all_behind(&self) -> bool {
+        !self.holders.is_empty() && self.holders.values().all(|holder| holder.is_behind)
+    }
+
     /// Returns whether a member has confirmed a change, and is not known to have restarted since.
     pub(super) fn was_confirmed(&self, cx: &Context, number: u64) -> bool {
         Some(number) <= self.confirmed
@@ -99,7 +107,13 @@ impl Handoff {
     }
 
     /// Reads responses, and sends the requests that are due. Without a wanted change, it cancels all.
-    pub(super) fn poll(&mut self, services: &mut Services<'_>, run: u64, wanted: Option<Wanted>) {
+    pub(super) fn poll(
+        &mut self,
+        services: &mut Services<'_>,
+        copies: &Copies,
+        run: u64,
+        wanted: Option<Wanted>,
+    ) {
         let Some(Wanted { number, holders }) = wanted else {
             if self.chosen.take().is_some() {
                 self.awaited_until = None;
@@ -109,7 +123,7 @@ impl Handoff {
             }
             return;
         };
-        self.choose_holders(services, holders);
+        self.choose_holders(services, copies, holders);
         for (&member, holder) in &mut self.holders {
             holder.poll(services, member, Version { run, number });
             if holder.confirmed > self.confirmed {
@@ -127,23 +141,23 @@ impl Handoff {
         if self.chosen.is_none() {
             // At once, or a flush would find no member that lacks the change. The new ones cannot have responded yet.
             self.holders.retain(|_, holder| !matches!(holder.state, State::Leaving));
-            self.poll(services, run, wanted);
+            self.poll(services, copies, run, wanted);
         }
     }
 
     /// Drops the members that have departed or restarted, and adds others up to the limit.
-    fn choose_holders(&mut self, services: &mut Services<'_>, limit: usize) {
+    fn choose_holders(&mut self, services: &mut Services<'_>, copies: &Copies, limit: usize) {
         let chosen = Some((services.cx.node.internal_version(), limit));
         if self.chosen == chosen && !is_due(self.awaited_until, services.cx.now) {
             return;
         }
         self.chosen = chosen;
-        let mut dropped = Vec::new();
+        let mut former = Vec::new();
         self.holders.retain(|&member, holder| {
             let is_kept = is_holder(services.cx, member, holder.epoch);
             if !is_kept {
                 holder.stop(services);
-                dropped.push(member);
+                former.push(member);
             }
             is_kept
         });
@@ -159,7 +173,10 @@ impl Handoff {
         }
         self.awaited_until = None;
         if self.holders.is_empty() {
-            self.await_restarted(services.cx, &dropped);
+            // Also those that were never asked. The copy of a member's values outlasts its restart, and shows that it had a store.
+            let owners = copies.iter().map(|(owner, _)| owner);
+            former.extend(owners.filter(|&owner| owner != local && services.cx.is_live(owner)));
+            self.await_restarted(services.cx, &former);
         }
     }
 
@@ -170,7 +187,7 @@ impl Handoff {
                 && let Some(member) = cx.node.member_by_id(id).filter(|it| cx.is_live(id) && !is_leaving(it))
                 && !self.leaving.contains_key(&id)
             {
-                self.holders.insert(id, Holder::new(member.epoch()));
+                self.holders.insert(id, Holder { is_behind: true, ..Holder::new(member.epoch()) });
                 self.awaited_until = Some(self.awaited_until.map_or(until, |first| first.min(until)));
             }
         }
@@ -189,7 +206,7 @@ fn is_holder(cx: &Context, member: MemberId, epoch: Epoch) -> bool {
 
 impl Holder {
     fn new(epoch: Epoch) -> Self {
-        Self { epoch, confirmed: None, state: State::Idle, pause: Duration::ZERO }
+        Self { epoch, confirmed: None, is_behind: false, state: State::Idle, pause: Duration::ZERO }
     }
 
     fn poll(&mut self, services: &mut Services<'_>, member: MemberId, wanted: Version) {
@@ -198,6 +215,8 @@ impl Holder {
             State::Asking(call) => {
                 let Some(reply) = calls.next_reply(cx, call) else { return };
                 calls.cancel(cx, call.0);
+                // A call that has failed says nothing about the copy.
+                self.is_behind |= matches!(reply, CallEvent::Answer { .. } | CallEvent::End(_));
                 if let CallEvent::Answer { body, .. } = reply {
                     if Part::is_marked_as_leaving(&body) {
                         self.state = State::Leaving;
@@ -207,6 +226,7 @@ impl Holder {
                         && part.update.to.run == wanted.run
                     {
                         self.confirmed = Some(part.update.to.number);
+                        self.is_behind = false;
                         self.pause = Duration::ZERO;
                     }
                 }
@@ -242,6 +262,7 @@ impl Holder {
         if let State::Asking(call) = self.state {
             services.calls.cancel(services.cx, call.0);
         }
+        self.is_behind = false;
         self.state = State::Idle;
         self.pause = Duration::ZERO;
     }

@@ -300,6 +300,11 @@ impl Store {
         if cx.is_within(RECENT_WRITE, written) { Some(self.own_version(cx).number) } else { None }
     }
 
+    /// Returns the number of the last change, whatever its age, if each member that was asked is known to lack it.
+    pub(crate) fn write_without_copy(&self, cx: &Context) -> Option<u64> {
+        if self.handoff.are_all_behind() { Some(self.own_version(cx).number) } else { None }
+    }
+
     /// Sets the change that the other members are asked for, until they have confirmed it. Returns whether it is another.
     pub(crate) fn await_copies(&mut self, cx: &Context, flushed: Option<u64>) -> bool {
         let last = self.own_version(cx).number;
@@ -396,7 +401,7 @@ impl Store {
         self.fetcher.start(services, &self.copies);
         self.server.send(services, &self.copies);
         let run = self.own_version(services.cx).run;
-        self.handoff.poll(services, run, self.wanted);
+        self.handoff.poll(services, &self.copies, run, self.wanted);
         self.wake_waiting(services.cx);
     }
 

@@ -6,7 +6,7 @@ use sim::{Cluster, Kernel};
 use swim_core::Machine as _;
 use swim_talk::{CallOptions, Dest, StoreConfig, StoreWrite};
 
-use crate::app::{App, Apps as _, ECHO, Members, id, member, ms, run};
+use crate::app::{App, Apps as _, ECHO, Members, cluster, id, member, ms, run};
 use crate::lifetime::{flush, leave};
 use crate::stores::{open, values, with_stores, write};
 
@@ -71,6 +71,85 @@ fn a_leave_waits_for_the_store_of_the_only_holder_if_that_has_just_restarted() {
         .with(nodes[1], |app, now| app.talk.open_store(now, StoreConfig::new(), StoreWrite::new()).unwrap());
     run(&mut cluster, ms(5_000));
     assert_eq!(values(&cluster, nodes[1], id(0)).len(), 1);
+    assert_eq!(cluster.app(nodes[0]).talk.undelivered(), None);
+}
+
+#[test]
+fn a_leave_without_an_earlier_flush_waits_for_the_store_of_the_only_holder_after_its_restart() {
+    for has_left in [false, true] {
+        let (mut cluster, nodes, runs) = with_stores(22, 2);
+        write(&mut cluster, nodes[0], StoreWrite::new().set("key", "value"));
+        run(&mut cluster, ms(100));
+        if has_left {
+            leave(&mut cluster, nodes[1], None);
+        }
+        cluster.restart(nodes[1], |seed, now| member(1, 2, false, &runs, seed, now));
+        run(&mut cluster, ms(200));
+        cluster.with(nodes[0], |app, now| app.talk.leave(now));
+        run(&mut cluster, ms(1_300));
+        open(&mut cluster, &nodes[1..], &StoreWrite::new());
+        run(&mut cluster, ms(3_000));
+        assert_eq!(values(&cluster, nodes[1], id(0)).len(), 1, "has_left: {has_left}");
+        assert_eq!(cluster.app(nodes[0]).talk.undelivered(), None);
+    }
+}
+
+#[test]
+fn a_flush_does_not_wait_for_a_restarted_member_that_has_never_had_a_store() {
+    let (mut cluster, nodes, runs) = cluster(23, 2);
+    open(&mut cluster, &nodes[..1], &StoreWrite::new().set("key", "value"));
+    cluster.restart(nodes[1], |seed, now| member(1, 2, false, &runs, seed, now));
+    run(&mut cluster, ms(200));
+    assert_eq!(flush(&mut cluster, nodes[0], TIMEOUT), (Duration::ZERO, Ok(())));
+}
+
+/// Returns an owner whose last write is over a minute old. These holders have just restarted, and need 3 s to fetch it.
+fn with_old_write(size: usize, restarted: &[usize]) -> Members {
+    let mut members = with_stores(24, size);
+    members.0.network.set_kernel(Kernel::Linux);
+    write(&mut members.0, members.1[0], StoreWrite::new().set("model", vec![7; 150_000]));
+    run(&mut members.0, ms(70_000));
+    members.0.network.set_stream_bandwidth(Some(50_000));
+    for &number in restarted {
+        restart(&mut members, number, StoreWrite::new());
+    }
+    run(&mut members.0, ms(300));
+    members
+}
+
+#[test]
+fn a_leave_waits_for_an_old_write_that_the_only_holder_lacks() {
+    let (mut cluster, nodes, _) = with_old_write(2, &[1]);
+    assert_eq!(leave(&mut cluster, nodes[0], None).1, None);
+    assert_eq!(values(&cluster, nodes[1], id(0)).len(), 1);
+}
+
+#[test]
+fn a_leave_fails_if_its_time_ends_before_any_holder_has_an_old_write() {
+    let (mut cluster, nodes, _) = with_old_write(2, &[1]);
+    let (_, missing) = leave(&mut cluster, nodes[0], Some(ms(1_200)));
+    assert!(missing.is_some_and(|missing| missing.members[0].lacks_store));
+}
+
+#[test]
+fn an_old_write_does_not_delay_a_leave_while_any_holder_has_it() {
+    // The owner asks two holders first, which are the restarted ones in one of these cases.
+    for restarted in [[1, 2], [1, 3], [2, 3]] {
+        let (mut cluster, nodes, _) = with_old_write(4, &restarted);
+        cluster.with(nodes[0], |app, now| app.talk.leave(now));
+        run(&mut cluster, ms(1_100));
+        assert!(!cluster.app(nodes[0]).talk.is_draining(), "{restarted:?}");
+        assert_eq!(cluster.app(nodes[0]).talk.undelivered(), None, "{restarted:?}");
+    }
+}
+
+#[test]
+fn an_old_write_does_not_fail_a_leave_if_its_holder_is_silent() {
+    let (mut cluster, nodes, _) = with_old_write(2, &[]);
+    cluster.network.isolate(nodes[1]);
+    cluster.with(nodes[0], |app, now| app.talk.leave(now));
+    run(&mut cluster, ms(1_100));
+    assert!(!cluster.app(nodes[0]).talk.is_draining());
     assert_eq!(cluster.app(nodes[0]).talk.undelivered(), None);
 }
 

@@ -15,7 +15,7 @@ use crate::talk::Talk;
 pub(in crate::talk) struct Goal {
     /// The last message; `None` while some are not on a link yet.
     pub(in crate::talk) ticket: Option<Ticket>,
-    /// Number of the last change of the key-values, if it is recent.
+    /// Number of the last change of the key-values, if it is recent. For a leave, also if no holder has it.
     pub(in crate::talk) write: Option<u64>,
     /// Time up to which writes to state channels count.
     pub(in crate::talk) channels: Option<Instant>,

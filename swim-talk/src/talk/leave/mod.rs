@@ -173,7 +173,10 @@ impl Talk {
     pub(super) fn leave_goal(&self) -> Option<Goal> {
         let goal = self.leaving.as_ref()?.goal;
         if self.cx.accepts_messages() {
-            Some(Goal::of_leave(self.recent_write().or(goal.write)))
+            // An old change is only a chore, unless the leave would take its only copy away. As a goal it is requested from
+            // all holders, so it ceases to be one before the review if the first two were not the only ones.
+            let without_copy = || self.store.as_ref()?.write_without_copy(&self.cx);
+            Some(Goal::of_leave(self.recent_write().or(goal.write).or_else(without_copy)))
         } else {
             Some(goal)
         }
@@ -213,6 +216,7 @@ impl Talk {
         let mut goal = Goal { ticket: None, write: self.recent_write(), channels };
         if let Some(leaving) = &self.leaving {
             lost.add(&leaving.lost);
+            goal.write = goal.write.or(leaving.goal.write);
             if leaving.leave.end() == Some(End::Arrived) {
                 // Only responses of late handlers are left. Later calls end with an error.
                 for (member, tally) in self.cx.links.count_in_flight(Ticket::MAX) {
