@@ -144,7 +144,7 @@ impl Locks {
     /// Waits for a lock for at most `timeout`. The voters get at least 1 s to respond.
     ///
     /// A timeout of zero is a *try*, which takes a lock only if it is free. One of several tries wins: while most voters
-    /// respond, a try waits for their decision, for at most two leases.
+    /// respond, a try waits for their decision. That takes one lease if a competitor has just crashed, and is given up after two.
     ///
     /// # Errors
     ///

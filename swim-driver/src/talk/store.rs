@@ -19,7 +19,9 @@ use crate::state::Shared;
 
 /// # Key-values
 impl Handle<Talk> {
-    /// Starts to publish key-values of up to 1 MiB, and to copy those of the other members that do.
+    /// Opens the store: this member can then publish values of up to 1 MiB, and copies those of other members with a store.
+    ///
+    /// If the store is already open, `config` is ignored. [`Talk::configure_store`] changes the limits then.
     ///
     /// ```
     /// # use swim_driver::{Error, Handle};
@@ -48,8 +50,8 @@ impl Handle<Talk> {
         self.store_with(config, StoreWrite::new())
     }
 
-    /// Starts like [`store`](Self::store), with values that replace those from before a restart. Others never see this
-    /// member without them.
+    /// Like [`store`](Self::store), with initial values. After a restart, other members see them replace the earlier values in
+    /// one step, without an empty store in between.
     ///
     /// # Errors
     ///
@@ -61,7 +63,7 @@ impl Handle<Talk> {
     }
 
     /// Waits until this member has [joined](Self::joined), and the copies have all changes that the live members had
-    /// announced by then, or at the call. It does not wait for later ones.
+    /// announced by then. If it has already joined, the time of the call counts. It does not wait for later changes.
     ///
     /// # Errors
     ///
@@ -119,8 +121,8 @@ impl Handle<Talk> {
         names.into_iter().map(store).collect()
     }
 
-    /// Returns the key-values of a member, as far as they are known here. [`MemberStore::status`] says why they
-    /// are empty.
+    /// Returns the key-values of a member, as far as they are known here. If they are empty,
+    /// [`MemberStore::status`] gives the reason.
     #[must_use]
     pub fn store_of(&self, member: &str) -> MemberStore {
         MemberStore { shared: Arc::clone(self.shared()), member: Name::new(member).ok() }
@@ -184,6 +186,9 @@ impl OwnStore {
     }
 
     /// Removes a key.
+    ///
+    /// Other members may have the key from an earlier process with this name. So in the first minute after the store is opened, a
+    /// flush or leave waits for the removal even if this process has not set the key.
     ///
     /// # Errors
     ///

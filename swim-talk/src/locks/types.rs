@@ -151,7 +151,7 @@ pub enum VoterState {
     WithoutLocks,
     /// It does not respond.
     Silent,
-    /// It is a member and a voter. This member has no claim, so it does not ask for more.
+    /// It is alive and votes. Its exact state is unknown, because this member has no claim and sends it no requests.
     Unasked,
 }
 
@@ -194,8 +194,8 @@ impl fmt::Display for VoterState {
 pub struct LockStatus {
     /// All voters, sorted by name.
     pub voters: Vec<(Name, VoterState)>,
-    /// Set while this member has asked for a lease, and no majority has responded that is ready or starting. A voter
-    /// always asks, any other member while it has a claim.
+    /// Set if no majority of the voters has responded as ready or starting for a whole lease period. A voter always checks
+    /// that, and any other member only while it has a claim.
     pub lacks_majority: bool,
     /// Number of locks that this member holds.
     pub held: usize,
@@ -247,12 +247,12 @@ pub enum LockError {
         /// Its maximum.
         max: usize,
     },
-    /// The time is over, and another claim has held the lock during it.
+    /// The wait has timed out, and another claim held the lock during it.
     Held {
         /// Name of that claim's member.
         by: String,
     },
-    /// Most voters were not ready when the time was over, or had not decided who gets the lock.
+    /// The wait has timed out before a majority of the voters was ready, or had decided who gets the lock.
     NoMajority {
         /// The voters that were not ready.
         silent: Vec<(Name, VoterState)>,

@@ -16,14 +16,14 @@ use crate::store::replica::Key;
 #[non_exhaustive]
 pub struct StoreConfig {
     /// Maximum size of the values of one member, in bytes (16 MiB). Each entry counts with its key and 64 bytes.
-    /// The same on all members, because they do not copy more than this.
+    /// Use the same limit on all members, because each one refuses a copy that exceeds its own.
     pub max_bytes: usize,
     /// Maximum size of the copies of all other members' values, in bytes (256 MiB). Live members come first.
     pub max_total_bytes: usize,
     /// Maximum size of the copies of members that have left or failed, in bytes (64 MiB). The oldest go first.
     pub max_departed_bytes: usize,
-    /// Time for which the values of a member stay after it has left or failed. At most, and by default, until it is
-    /// forgotten: [`Config::tombstone`](swim_core::Config::tombstone).
+    /// Time for which the values of a member stay after it has left or failed. The default and the maximum is
+    /// [`Config::tombstone`](swim_core::Config::tombstone).
     pub keep_departed: Duration,
 }
 
@@ -120,8 +120,7 @@ pub struct StoreChange {
     pub replaces: bool,
     /// Keys with their current values, sorted by key; `None` for a removed one.
     pub changes: Vec<(Key, Option<Bytes>)>,
-    /// Keys that no longer exist, also with `replaces`. `None` for a reader that is so far behind that they are not
-    /// known.
+    /// Keys that were removed, even if `replaces` is set. `None` if the reader has fallen too far behind to list them.
     pub removed: Option<Vec<Key>>,
 }
 
