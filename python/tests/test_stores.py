@@ -45,6 +45,28 @@ async def test_a_store_is_a_mapping(member):
         assert not store
 
 
+@pytest.mark.parametrize("remove", [lambda store: store.pop("key", None), lambda store: store.clear()])
+async def test_a_key_of_an_earlier_run_is_gone_after_its_removal_and_a_flush(member, remove):
+    async with member("alice") as alice:
+        alice.store()
+        async with member("job", alice) as job:
+            job.store()["key"] = b"1"
+            await job.flush()
+        async with member("job", alice) as job:
+            remove(job.store())
+            await job.flush()
+            assert alice.store_of("job") == {}
+
+
+async def test_popping_a_missing_key_returns_the_default_even_after_the_leave(member):
+    async with member("alice") as alice:
+        store = alice.store()
+        with pytest.raises(KeyError, match="key"):
+            store.pop("key")
+        assert store.pop("key", None) is None
+    assert store.pop("key", default=7) == 7
+
+
 async def test_other_members_see_the_changes_of_one_call_together(member):
     async with member("alice") as alice, member("bob", alice) as bob:
         changes = bob.watch_store()

@@ -1,13 +1,17 @@
 """Key-values of members."""
 
 from collections.abc import ItemsView, Iterable, Iterator, KeysView, Mapping, MutableMapping, ValuesView
-from typing import TYPE_CHECKING, NamedTuple
+from contextlib import suppress
+from typing import TYPE_CHECKING, NamedTuple, TypeVar, overload
 
 from swim import _swim
 from swim.values import encode_register
 
 if TYPE_CHECKING:
     from _typeshed import SupportsKeysAndGetItem
+
+_Default = TypeVar("_Default")
+_NO_DEFAULT = object()
 
 
 class Store(MutableMapping[str, bytes]):
@@ -94,9 +98,27 @@ class Store(MutableMapping[str, bytes]):
         """Set several keys."""
         self.write(set=dict(values, **more))
 
+    @overload
+    def pop(self, key: str) -> bytes: ...
+    @overload
+    def pop(self, key: str, default: _Default) -> bytes | _Default: ...
+    def pop(self, key: str, default: object = _NO_DEFAULT) -> object:
+        """Remove a key and return its value, or `default` if it has none."""
+        value = self._store.get(self._member, key)
+        if value is not None:
+            self.write(remove=key)
+            return value
+        if default is _NO_DEFAULT:
+            raise KeyError(key)
+        # Others may have the key from an earlier run, so a flush must see the removal. It fails after the leave.
+        with suppress(RuntimeError):
+            self.write(remove=key)
+        return default
+
     def clear(self) -> None:
         """Remove all keys."""
-        self.write(remove=self)
+        # Others may have keys from an earlier run, so a flush must see a removal even if this store is empty.
+        self.write(remove=list(self) or [""])
 
     def write(
         self,
