@@ -9,7 +9,7 @@ use std::time::Duration;
 use adapter_sim::talk::{
     CallErrorKind, CallOptions, Dest, SubscribeOptions, Talk, Topic, TypedCallEvent, WhenFull,
 };
-use adapter_sim::{Cluster, Handle, Kernel, Task};
+use adapter_sim::{Cluster, Handle, Kernel, Link, Task};
 
 use crate::{kept, secs};
 
@@ -564,4 +564,28 @@ fn a_dropped_call_that_runs_to_its_end_is_not_repeated_after_a_crash() {
     cluster.restart(server);
     cluster.run_for(secs(20));
     assert_eq!(jobs.counts(), (1, 0));
+}
+
+#[test]
+fn a_call_that_is_dropped_before_its_link_opens_does_not_delay_the_leave() {
+    let leave_time = |calls: bool| {
+        let mut cluster = Cluster::new(1);
+        cluster.network.set_links(Link { latency: millis(120)..=millis(120), loss: 0.0 });
+        Jobs::spawn(&mut cluster, 1, millis(1));
+        let time = kept::<Cell<Duration>>();
+        cluster.spawn("caller", move |cluster| async move {
+            cluster.sleep(secs(10)).await;
+            if calls {
+                drop(cluster.ask(Dest::Any, &WORK, &String::new()));
+            }
+            let start = cluster.now();
+            assert!(cluster.leave().await);
+            time.set(cluster.now().since(start));
+            Ok(())
+        });
+        cluster.run_for(secs(15));
+        time.get()
+    };
+    let (with, without) = (leave_time(true), leave_time(false));
+    assert!(!with.is_zero() && with < without + millis(100), "{with:?} and {without:?}");
 }

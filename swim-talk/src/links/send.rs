@@ -178,9 +178,13 @@ impl<T: Transport> Links<T> {
         !self.commands.is_empty() || !self.writable.is_empty()
     }
 
-    /// Returns whether all messages have been written.
+    /// Returns whether all messages have been written. Schemas that wait for a link after their requests were withdrawn do not count.
     pub(crate) fn is_idle(&self) -> bool {
-        self.lanes.queued.total() == 0 && !self.links.values().any(|link| link.write == WriteState::Writing)
+        let is_schema = |payload: &Payload| matches!(payload.header, Header::Schema { .. });
+        let mut lanes = self.lanes.iter().map(|(_, lane)| lane).filter(|lane| !lane.is_empty());
+        lanes.all(|lane| {
+            lane.carrier.is_none() && lane.queue.messages().all(|it| it.payload().is_some_and(is_schema))
+        }) && !self.links.values().any(|link| link.write == WriteState::Writing)
     }
 
     pub(crate) fn next_transmit(
