@@ -136,6 +136,8 @@ ENDINGS = {
     "leave of a cancelled task": f"{MAIN} {SEND}\n"
     " async def run():\n  try: await asyncio.Event().wait()\n  finally: await bob.leave()\n"
     " task = asyncio.create_task(run())\n await asyncio.sleep(0)\n task.cancel()\nasyncio.run(main())\nos._exit(0)",
+    "unfinished leave": f"{MAIN} {SEND}\n leave = asyncio.create_task(bob.leave())\n await asyncio.sleep(0)\n"
+    "asyncio.new_event_loop().run_until_complete(main())",
     "blocking, in a function": f"def main():\n bob = swim.blocking.{START}\n {SEND}\nmain()",
     "blocking, flush": f"bob = swim.blocking.{START}\n{SEND}\nbob.flush(timeout=100)\nos._exit(0)",
 }
@@ -178,6 +180,10 @@ async def ctrl_c():
     finally:
         await bob.leave()
 
+async def ctrl_c_in_flush():
+    await start(1000)
+    asyncio.get_running_loop().call_later(0.1, signal.raise_signal, signal.SIGINT)
+
 with contextlib.suppress(KeyboardInterrupt):
     {run}
 """
@@ -202,6 +208,15 @@ async def test_a_program_that_gives_up_on_its_messages_exits_with_one_warning(ke
     assert '"alice" has not confirmed 1 message' in output
 
 
+async def test_a_flush_that_ctrl_c_has_interrupted_does_not_start_again_at_exit(key, python_member, run_python):
+    body = '        data = cluster.subscribe("data")\n        await asyncio.Event().wait()'
+    async with python_member("alice", body) as alice:
+        program = STUCK.format(run="asyncio.run(ctrl_c_in_flush())")
+        output = await asyncio.to_thread(run_python, program, key, alice.address, alice.process.pid)
+    # A second flush would have waited until alice was declared dead.
+    assert output.startswith('left before all had arrived: "alice" has not confirmed 1 message')
+
+
 def test_a_member_without_a_block_stays_usable_after_its_event_loop_and_exits_silently_without_its_seed(run_python):
     program = """
 import asyncio, swim, sys
@@ -215,3 +230,67 @@ print(bob["role"])
 """
     with silent_seed() as seed:
         assert run_python(program, seed) == "late\n"
+
+
+JOINS = f"{MAIN} await bob.reading('data')\n"
+# `logging` and the first function are registered before swim's own, so they run after it.
+LAST_WORDS = {
+    "atexit": f"import atexit\ndef send():\n {SEND}\natexit.register(send)\nimport swim\n{JOINS}asyncio.run(main())",
+    "logging": f"import logging, swim\n{JOINS}asyncio.run(main())\n"
+    f"class Buffered(logging.Handler):\n def flush(self):\n  {SEND}\n"
+    "logging.getLogger('app').addHandler(Buffered())",
+}
+
+
+@pytest.mark.parametrize("ending", LAST_WORDS)
+async def test_a_member_leaves_at_exit_after_its_last_message(member, key, run_python, ending):
+    program = f"import asyncio, sys\n{LAST_WORDS[ending]}"
+    async with member("alice") as alice:
+        inbox = alice.subscribe("data")
+        assert await asyncio.to_thread(run_python, program, key, alice.address) == ""
+        assert await departure(alice, "bob") == "left"
+    assert [each.value[0] async for each in inbox] == list(range(20))
+
+
+async def test_a_flush_that_has_reported_a_loss_does_not_replace_the_one_at_exit(member, key, run_python):
+    program = f"{EXITS_AT_ONCE}\nimport asyncio, swim, sys\n{MAIN} bob.tell('data', 1, to='nobody')\n"
+    program += f"asyncio.run(main())\n{SEND.replace('100_000', '2_000_000')}"
+    async with member("alice") as alice:
+        inbox = alice.subscribe("data")
+        output = await asyncio.to_thread(run_python, program, key, alice.address)
+        alice._member.crash()
+    assert output.count("The event loop has ended before all had arrived") == 1, output
+    assert [each.value[0] async for each in inbox] == list(range(20))
+
+
+async def test_a_member_whose_leave_was_cancelled_announces_it_at_exit(member, key, python_member, run_python):
+    body = '        data = cluster.subscribe("data")\n        await asyncio.Event().wait()'
+    async with member("carol") as carol, python_member("alice", body, carol) as alice:
+        await carol.reading("data", timeout=100)
+        program = STUCK.format(run="asyncio.run(timeout())")
+        output = await asyncio.to_thread(run_python, program, key, carol.address, alice.process.pid)
+        assert await departure(carol, "bob") == "left"
+        carol._member.crash()  # a leave would wait for alice
+    assert len(output.splitlines()) == 1, output
+
+
+async def departure(cluster, name):
+    async for event in cluster.events():
+        if event.member == name and event.kind in ("left", "failed"):
+            return event.kind
+    raise AssertionError("the events have ended")
+
+
+@pytest.mark.parametrize("seconds", [-0.01, float("nan"), float("inf")])
+async def test_a_leave_with_an_invalid_time_does_not_begin(member, seconds):
+    async with member("alice") as alice:
+        with pytest.raises(ValueError, match="within is"):
+            await alice.leave(seconds)
+        alice["role"] = "running"
+    assert await alice.leave() is True
+
+
+async def test_a_member_that_has_left_has_no_registers(member):
+    async with member("alice") as alice:
+        alice["role"] = "running"
+    assert (list(alice), "role" in alice) == ([], False)

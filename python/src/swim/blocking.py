@@ -243,7 +243,7 @@ class Stream(Generic[T]):
 
     @property
     def missed(self) -> int:
-        """Number of messages that a subscription has lost so far."""
+        """Number of lost messages of a subscription. Only reading updates it."""
         return self._stream.missed
 
     def close(self) -> None:

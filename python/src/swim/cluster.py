@@ -112,7 +112,7 @@ def member(
     `preset`: the network for which timeouts are configured. Give all members the same one; the default of
     `swim run` is `local`.
     `tolerated_pause`: the seconds for which a member may be stopped or cut off without being declared dead, at least 3,
-    or 15 with `"wan"`. All know of a silent one within that minimum more. By default it grows with the cluster.
+    or 15 with `"wan"`. A failure is detected at most those 3 or 15 s later. By default it grows with the cluster.
     `watch_exits`: keep idle connections to two members, to detect a process exit immediately.
 
     `max_value`: the maximum length of an encoded value that this member sends or accepts: 1 MiB to 2 000 MiB.
@@ -259,7 +259,10 @@ class Cluster(Running):
         self._block: asyncio.Task[Any] | None = None
         self._has_left = False
         self._undelivered: str | None = None
-        """Error of the flush at the end of the event loop. The exit does not wait or warn a second time."""
+        """Last error of a flush after the event loop. The exit does not warn of it a second time."""
+        self._flush_time: float | None = SENDING_MAX if leave_within is None else leave_within
+        """Seconds left for all flushes after the event loop. `None` once one has timed out or was interrupted."""
+        self._has_leave_warned = False
         self._is_terminated = False
         self._leaving: Leave | None = None
         self._is_ending = False
@@ -280,11 +283,18 @@ class Cluster(Running):
             raise
 
     async def _flush_after_loop(self) -> None:
+        if (timeout := self._flush_time) is None:
+            return
+        self._flush_time = None  # stays so after Ctrl-C
+        deadline = time.monotonic() + timeout
         try:
-            await self.flush(timeout=SENDING_MAX if self._leave_within is None else self._leave_within)
+            await self.flush(timeout=timeout)
         except Unanswered as error:
+            if str(error) != self._undelivered:
+                _log.warning("The event loop has ended before all had arrived: %s", error)
             self._undelivered = str(error)
-            _log.warning("The event loop has ended before all had arrived: %s", error)
+        if (time_left := deadline - time.monotonic()) > 0:
+            self._flush_time = time_left
 
     def watch(self) -> Stream[list[Member]]:
         """Return a stream of the members: first the current ones, then again after each change."""
@@ -412,8 +422,10 @@ class Cluster(Running):
         """Leave the cluster, so that the other members do not report a failure. Called at the end of `async with`.
 
         Requests in progress get 1 s. Then it waits like `flush`, as long as bytes make progress and for up to 8 s.
-        `within`, or else `leave_within` of `member`, replaces both by one limit, of which the last second is for the
-        announcement. That can take up to 3 s if no member confirms it.
+        `within` sets one deadline for requests and messages instead, and defaults to `leave_within` of `member`. Its
+        last second is for announcing the leave, which can take up to 3 s if no member confirms it.
+
+        If the waiting task is cancelled, the leave continues, but the exit of the program no longer waits for it.
 
         Returns whether all that this member has sent has arrived; otherwise it logs a warning. A further call returns
         the same, also after the block.
@@ -424,11 +436,16 @@ class Cluster(Running):
 
     def _begin_leave(self, within: float | None = None) -> Leave:
         if self._leaving is None:
-            self._leaving = Leave(self._leave(within), loop=self._loop)
+            if within is not None:
+                # Not in the task, whose error would also be the result of each later leave.
+                if not 0 <= within < float("inf"):
+                    raise ValueError(f"within is {within}: use a number of seconds, at least 0")
+                self._leave_within = within
+            self._leaving = Leave(self._leave(), loop=self._loop)
         return self._leaving
 
-    async def _leave(self, within: float | None) -> bool:
-        has_arrived = await self._leave_cluster(self._leave_within if within is None else within)
+    async def _leave(self) -> bool:
+        has_arrived = await self._leave_cluster(self._leave_within)
         self._has_left = True
         _notifier().dispatch()  # logs other warnings, before the event loop may end
         await asyncio.gather(*self._tasks, return_exceptions=True)
@@ -440,15 +457,21 @@ class Cluster(Running):
         try:
             return await self._member.leave(within)
         finally:
-            warning = self._member.leave_warning()
+            warning = None if self._has_leave_warned else self._member.leave_warning()
             if warning and (self._undelivered is None or self._undelivered not in warning):
+                self._has_leave_warned = True
                 _log.warning("%s", warning)
 
-    def _at_exit(self) -> None:
-        """Deliver the messages of a member that the program has not ended, and leave."""
+    def _deliver_at_exit(self) -> None:
+        """Flush, or complete a leave whose event loop has stopped, unless the program has given that up."""
         self._member.detach_from_loop()
-        if self._undelivered is None:
+        if self._leaving is None:
             _swim.run(self._flush_after_loop())
+        elif not self._loop.is_running() and self._leaving.take_over():
+            _swim.run(self._leave_cluster(self._leave_within))
+
+    def _leave_at_exit(self) -> None:
+        """Announce the leave, without waiting for messages."""
         # The tasks of a daemon thread may still use the member.
         if not self._loop.is_running():
             with suppress(TimeoutError):
@@ -688,7 +711,7 @@ class Cluster(Running):
     async def publish(self, topic: str | Topic[Q, Any], value: Q | None = None) -> int:
         """Send a message to all subscribers. Waits for the join, and for those with `wait`.
 
-        Returns their number, which includes members that only serve the topic.
+        Returns the number of members that subscribe to the topic or serve it.
         """
         topic = topic_of(topic)
         self._earlier.remember(topic.name)
@@ -810,7 +833,7 @@ class Cluster(Running):
         A message from `tell` runs the handler, too, unless this member subscribes to its topic. With `published`, so
         does one from `publish`.
 
-        A generator sends several responses, as fast as its caller reads them with `ask_many`:
+        A generator function sends several responses, as fast as its caller reads them with `ask_many`:
 
         >>> import asyncio, swim
         >>> def rows(count):
@@ -894,11 +917,35 @@ def _inherit(within: Request | None, timeout: float, trace: str | None) -> tuple
     return min(timeout, time_left), within.trace if trace is None else trace
 
 
-@atexit.register
-def _end_members() -> None:
-    for running in signals.running():
-        if isinstance(running, Cluster) and running._leaving is None:
-            running._at_exit()
+class _ExitHandler:
+    """Flushes the members that still run when the program exits, and makes them leave after all of `atexit`.
+
+    Functions that were registered earlier run later, and may still send, as a buffered handler of `logging` does.
+    `atexit` has no last place, but it releases its functions after it has called them all.
+    """
+
+    _has_run = False
+    _was_interrupted = False
+
+    def __call__(self) -> None:
+        self._has_run = self._was_interrupted = True
+        for running in _members():
+            running._deliver_at_exit()
+        self._was_interrupted = False
+
+    def __del__(self) -> None:
+        if self._has_run:  # not if a worker of `multiprocessing` clears the functions of its parent
+            for running in _members():
+                if not self._was_interrupted:
+                    running._deliver_at_exit()
+                running._leave_at_exit()
+
+
+atexit.register(_ExitHandler())
+
+
+def _members() -> list[Cluster]:
+    return [running for running in signals.running() if isinstance(running, Cluster)]
 
 
 # Weak references: the event loop owns its notifier, and both can be collected.

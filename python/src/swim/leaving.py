@@ -23,6 +23,12 @@ class Leave(asyncio.Task[bool]):
             return super().cancel(msg)
         return False
 
+    def take_over(self) -> bool:
+        """Return whether the exit of the program has to complete it. That is so only once."""
+        is_needed = not (self.done() or self.cancelling() or self._is_abandoned)
+        self._is_abandoned = True
+        return is_needed
+
     async def wait(self) -> bool:
         """Return its result. It continues if the waiting task is cancelled."""
         self._waiters += 1

@@ -56,8 +56,7 @@ class Running:
 
     def __iter__(self) -> Iterator[str]:
         """Iterate over the names of the registers of this member."""
-        own = next(member for member in self.members() if member.name == self.name)
-        return iter(own.registers)
+        return (key for member in self.members() if member.name == self.name for key in member.registers)
 
     def members(self) -> list[Member]:
         """Return the live members with their registers, including this one."""

@@ -59,7 +59,7 @@ class Stream(Generic[T]):
 
     @property
     def missed(self) -> int:
-        """Number of messages that a subscription has lost so far, also those that no message has followed yet."""
+        """Number of lost messages of a subscription. Only reading updates it, also if no message follows a loss."""
         return 0 if self._unfit is None else self._unfit.missed
 
     def __aiter__(self) -> Self:
