@@ -1,11 +1,12 @@
 //! The client's side of a connection: its state without IO, and the blocking client.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::io::{self, Read, Write};
 use std::net::{TcpStream, ToSocketAddrs};
 
 use crate::VERSION;
+use crate::queue::RecordQueue;
 use crate::record::{InvalidPayload, Record};
 use crate::reply::{Body, Coordinate, Header, KeyReport, Member, Refusal, Reply};
 use crate::request::{
@@ -139,8 +140,14 @@ impl ClientSession {
                 }
                 Some(ReceivedHeader::Record { seq }) => {
                     let Some(record) = Record::read(value)? else { continue };
-                    if record == Record::Done {
-                        self.streams.remove(&seq);
+                    match &record {
+                        // Serf's agents can send thousands of empty records just before the end of a query.
+                        Record::Ack { from } if from.is_empty() => continue,
+                        Record::Response { from, payload } if from.is_empty() && payload.is_empty() => {
+                            continue;
+                        }
+                        Record::Done => drop(self.streams.remove(&seq)),
+                        _ => {}
                     }
                     return Ok(Some(Message::Record { seq, record }));
                 }
@@ -329,9 +336,6 @@ macro_rules! commands {
 #[cfg(any(feature = "smol", feature = "tokio"))]
 pub(crate) use commands;
 
-/// Maximum number of records that are queued while a command waits for its reply. Further ones are dropped.
-const QUEUED_MAX: usize = 4_096;
-
 /// A connection to an agent, over TCP, a Unix socket, or any other byte stream.
 ///
 /// Commands have no timeout, because some take long. To limit them, set a timeout on the [`socket`](Self::socket), and
@@ -340,7 +344,8 @@ const QUEUED_MAX: usize = 4_096;
 pub struct Client<S = TcpStream> {
     socket: S,
     session: ClientSession,
-    records: VecDeque<(u64, Record)>,
+    /// Records that have arrived while a command waited for its reply.
+    records: RecordQueue,
 }
 
 impl Client {
@@ -373,7 +378,7 @@ impl Client<std::os::unix::net::UnixStream> {
 impl<S: Read + Write> Client<S> {
     /// Performs the handshake on an open connection.
     pub fn over(socket: S, token: Option<&str>) -> Result<Self, Error> {
-        let mut client = Self { socket, session: ClientSession::new(), records: VecDeque::new() };
+        let mut client = Self { socket, session: ClientSession::new(), records: RecordQueue::default() };
         client.call(&Request::Handshake(Handshake { version: VERSION }))?;
         if let Some(token) = token {
             client.call(&Request::Auth(Auth { auth_key: token.into() }))?;
@@ -399,12 +404,12 @@ impl<S: Read + Write> Client<S> {
         loop {
             match self.next_message()? {
                 Message::Reply { seq, reply } if seq == number => {
-                    return reply.map(|reply| (seq, reply)).map_err(Error::Refused);
+                    let reply = reply.map_err(Error::Refused)?;
+                    self.records.on_request(seq, request);
+                    return Ok((seq, reply));
                 }
-                Message::Record { seq, record } if self.records.len() < QUEUED_MAX => {
-                    self.records.push_back((seq, record));
-                }
-                _ => {}
+                Message::Record { seq, record } => self.records.push(seq, record),
+                Message::Reply { .. } => {}
             }
         }
     }
@@ -427,7 +432,7 @@ impl<S: Read + Write> Client<S> {
     /// Waits for the next record of any stream, monitor or query. Returns it with the sequence number of that request.
     pub fn next_record(&mut self) -> Result<(u64, Record), Error> {
         loop {
-            if let Some(record) = self.records.pop_front() {
+            if let Some(record) = self.records.pop() {
                 return Ok(record);
             }
             if let Message::Record { seq, record } = self.next_message()? {

@@ -3,7 +3,7 @@
 //! It does not spawn a task. Each future that is polled reads and writes the socket for all, and wakes the tasks whose
 //! messages have arrived.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::fmt;
 use std::future::poll_fn;
 use std::io;
@@ -15,6 +15,7 @@ use futures_core::Stream;
 
 use crate::client::commands;
 use crate::client::{ClientSession, Message};
+use crate::queue::RecordQueue;
 use crate::record::Record;
 use crate::reply::{Coordinate, KeyReport, Member, Refusal, Reply};
 use crate::request::{
@@ -22,9 +23,6 @@ use crate::request::{
     Request, Respond, Stop, Tags,
 };
 use crate::{Error, Malformed, VERSION};
-
-/// Maximum number of records that are queued for the reader of a stream. Further ones are dropped.
-const QUEUED_MAX: usize = 4_096;
 
 /// A connected socket of an async runtime.
 pub trait Transport: Send + Unpin {
@@ -163,7 +161,7 @@ struct State<S> {
     /// Replies by sequence number, until their commands take them; `None` if the reply has not arrived.
     replies: BTreeMap<u64, Option<Result<Reply, Refusal>>>,
     /// Queued records of each open stream.
-    records: BTreeMap<u64, VecDeque<Record>>,
+    records: BTreeMap<u64, RecordQueue>,
     /// Set once the connection has failed. All later commands return this error.
     failure: Option<Failure>,
 }
@@ -250,8 +248,8 @@ impl<S: Transport> State<S> {
                     }
                 }
                 Ok(Some(Message::Record { seq, record })) => {
-                    if let Some(queue) = self.records.get_mut(&seq).filter(|queue| queue.len() < QUEUED_MAX) {
-                        queue.push_back(record);
+                    if let Some(queue) = self.records.get_mut(&seq) {
+                        queue.push(seq, record);
                     }
                 }
                 Ok(None) => return,
@@ -336,7 +334,7 @@ impl<S: Transport> Client<S> {
         let seq = {
             let mut state = self.shared.lock();
             let seq = state.send(&request);
-            state.records.insert(seq, VecDeque::new());
+            state.records.entry(seq).or_default().on_request(seq, &request);
             seq
         };
         let is_query = matches!(request, Request::Query(_));
@@ -384,8 +382,8 @@ pub struct Records<S: Transport> {
 }
 
 impl<S: Transport> Records<S> {
-    /// Waits for the next record; `None` after the last one of a query. Cancel safe: dropping the future does not lose
-    /// a record.
+    /// Waits for the next record; `None` after the last one of a query, or after an error. Cancel safe: dropping the
+    /// future does not lose a record.
     pub async fn next(&mut self) -> Option<Result<Record, Error>> {
         poll_fn(|cx| Pin::new(&mut *self).poll_next(cx)).await
     }
@@ -398,13 +396,18 @@ impl<S: Transport> Stream for Records<S> {
         let seq = self.seq;
         let next = |state: &mut State<S>| {
             let Some(queue) = state.records.get_mut(&seq) else { return Some(None) };
-            let record = queue.pop_front()?;
+            let (_, record) = queue.pop()?;
             if record == Record::Done {
                 state.records.remove(&seq);
             }
             Some(Some(record))
         };
-        self.client.shared.poll(cx, next).map(Result::transpose)
+        let polled = self.client.shared.poll(cx, next);
+        if let Poll::Ready(Err(_)) = polled {
+            // The connection stays failed, so a reader that skips errors would spin.
+            self.client.shared.lock().records.remove(&seq);
+        }
+        polled.map(Result::transpose)
     }
 }
 
@@ -445,6 +448,7 @@ impl<S: Transport> fmt::Debug for Records<S> {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::VecDeque;
     use std::pin::pin;
     use std::sync::atomic::{AtomicBool, Ordering};
     use std::thread;
@@ -521,5 +525,53 @@ mod tests {
         drop(records);
         assert!(woken.0.load(Ordering::Relaxed));
         at_once(command);
+    }
+
+    fn send_records(client: &Client<Agent>, seq: u64, records: impl IntoIterator<Item = Record>) {
+        let (agent, mut bytes) = (&mut client.shared.lock().socket, Vec::new());
+        for record in records {
+            assert!(agent.session.send(seq, &record));
+        }
+        agent.session.poll_transmit(&mut bytes);
+        agent.unread.extend(bytes);
+    }
+
+    fn poll(records: &mut Records<Agent>) -> Poll<Option<Result<Record, Error>>> {
+        Pin::new(records).poll_next(&mut Context::from_waker(Waker::noop()))
+    }
+
+    fn unread(records: &mut Records<Agent>) -> Vec<Record> {
+        let mut all = Vec::new();
+        while let Poll::Ready(Some(record)) = poll(records) {
+            all.push(record.expect("a record"));
+        }
+        all
+    }
+
+    #[test]
+    fn a_slow_reader_gets_the_number_of_dropped_events_and_the_end_of_its_query() {
+        let client = connect();
+        let event = Record::User { coalesce: false, time: 1, name: "deploy".into(), payload: Vec::new() };
+        for (filter, report) in [("user,missed", &[Record::Missed(904 + 7)][..]), ("user", &[])] {
+            let mut events = at_once(client.stream(filter));
+            send_records(&client, events.seq, vec![event.clone(); 5_000]);
+            send_records(&client, events.seq, report.iter().map(|_| Record::Missed(7)));
+            assert_eq!(unread(&mut events)[4_096..], *report, "{filter}");
+        }
+        let mut responses = at_once(client.query(Query::default()));
+        send_records(&client, responses.seq, vec![Record::Ack { from: "n1".into() }; 5_000]);
+        send_records(&client, responses.seq, [Record::Done]);
+        assert_eq!(unread(&mut responses)[4_096..], [Record::Done]);
+    }
+
+    #[test]
+    fn a_stream_ends_after_the_error_of_its_connection() {
+        let client = connect();
+        let mut lines = at_once(client.monitor("info"));
+        send_records(&client, lines.seq, [Record::Log("last".into())]);
+        client.shared.lock().socket.unread.push_back(0xc1);
+        assert!(matches!(poll(&mut lines), Poll::Ready(Some(Ok(Record::Log(_))))));
+        assert!(matches!(poll(&mut lines), Poll::Ready(Some(Err(Error::Malformed(_))))));
+        assert!(matches!(poll(&mut lines), Poll::Ready(None)));
     }
 }

@@ -10,8 +10,8 @@ use crate::record::{Change, Record};
 ///
 /// swim's agents also support two types that `*` does not include: `missed` reports how many events were
 /// [dropped](Record::Missed) because the client reads too slowly, and `member-banned` reports [bans](Change::Banned).
-/// The word `passive` selects no event, and says that the client answers no query, so that its sender need not wait for it.
-/// Serf's agents reject all three.
+/// With the word `passive`, a client declares that it never responds to queries, so the agent does not keep them open for
+/// this client. Serf's agents reject all three.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EventFilter(Vec<Kind>);
 

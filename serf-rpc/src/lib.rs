@@ -6,8 +6,12 @@
 //!
 //! [`ClientSession`] and [`ServerSession`] do no IO: pass them the bytes received, and take messages and the bytes to
 //! send. Their memory is bounded, whatever the peer sends. [`Client`] is a blocking client for agents of Serf and swim.
-//! The features `tokio` and `smol` add modules of these names with an asynchronous `Client`: it has the same methods,
-//! can be shared by many tasks, and returns events as a `Stream`.
+//! The features `tokio` and `smol` add modules of these names with an asynchronous `Client`: it has the same commands,
+//! can be shared by many tasks, and returns the records of each request as a `Stream`.
+//!
+//! Read records without delay. The blocking client queues 4 096 while it waits for replies, and the asynchronous one
+//! 4 096 for each request. Further ones are dropped, except for [`Record::Done`]. With `missed` in its
+//! [filter](EventFilter), a stream gets their number as [`Record::Missed`].
 //!
 //! ```no_run
 //! use serf_rpc::{Client, Record};
@@ -60,6 +64,7 @@ mod client;
 #[cfg(any(feature = "smol", feature = "tokio"))]
 mod client_async;
 mod filter;
+mod queue;
 mod record;
 mod reply;
 mod request;

@@ -321,7 +321,7 @@ const READ_ONLY_QUERIES: [&str; 8] = [
     "_serf_lock_list",
 ];
 
-/// Permissions of a client. Each level includes the previous ones.
+/// Permissions of a client. In the order `Read`, `Events`, `Send`, `All`, each includes the previous ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Right {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::io::{Read as _, Write as _};
-use std::net::{SocketAddr, TcpListener};
+use std::net::{Shutdown, SocketAddr, TcpListener};
 use std::thread::{self, JoinHandle};
 
 use serde_json::{Value, json};
@@ -111,6 +111,10 @@ fn serve(session: &mut ServerSession, call: Call, request: &Request, addr: Socke
             assert!(session.send(3, &Record::User { coalesce: *coalesce, time: 1, name, payload }));
             session.reply(call, Ok(Reply::Done));
         }
+        Request::Query(_) => {
+            session.reply(call, Ok(Reply::Done));
+            assert!(session.send(call.seq(), &Record::Done));
+        }
         Request::Respond(_) => session.reply(call, Err("No pending queries matching ID")),
         _ => session.reply(call, Ok(Reply::Done)),
     }
@@ -190,4 +194,46 @@ fn an_invalid_payload_is_an_error_of_its_record() {
     assert!(error.to_string().starts_with("the payload is not text: invalid utf-8"), "{error}");
     assert!(Record::Done.text().is_err() && Record::Done.msgpack::<()>().is_err());
     assert!(matches!(Error::from(error), Error::Payload(_)));
+}
+
+#[test]
+fn the_empty_records_of_serf_before_the_end_of_a_query_are_skipped() {
+    let (mut client, mut agent, mut bytes) = (ClientSession::new(), ServerSession::new(None), Vec::new());
+    client.send(&Request::Handshake(Handshake { version: VERSION }));
+    let seq = client.send(&Request::Query(Query::default()));
+    client.poll_transmit(&mut bytes);
+    agent.handle_data(&bytes);
+    let (call, _) = agent.poll_request().expect("the query");
+    agent.reply(call, Ok(Reply::Done));
+    let response =
+        |from: &str, payload: &[u8]| Record::Response { from: from.into(), payload: payload.into() };
+    let bogus = [Record::Ack { from: String::new() }, response("", b"")];
+    // swim's agents respond without a name to their own queries, such as those about locks.
+    let real =
+        [Record::Ack { from: "n1".into() }, response("n1", b""), response("", b"granted"), Record::Done];
+    for record in bogus.iter().chain(&real) {
+        assert!(agent.send(seq, record));
+    }
+    agent.poll_transmit(&mut bytes);
+    assert_eq!(messages(&mut client, &bytes)[2..], real.map(|record| Message::Record { seq, record }));
+}
+
+#[test]
+fn a_blocking_client_reports_the_events_that_it_drops_and_keeps_the_end_of_a_query() {
+    for (filter, report) in [("user,missed", Some(Record::Missed(904))), ("user", None)] {
+        let (addr, served) = agent("secret");
+        let mut client = Client::connect(addr, Some("secret")).expect("an agent");
+        let stream = client.stream(filter).expect("a stream");
+        for _ in 0..5_000 {
+            client.event("deploy", b"", false).expect("it is sent");
+        }
+        let query = client.query(Query::default()).expect("it is sent");
+        client.members().expect("members");
+        client.socket().shutdown(Shutdown::Write).expect("a connection");
+        let records: Vec<_> = std::iter::from_fn(|| client.next_record().ok()).collect();
+        let last: Vec<_> =
+            report.map(|report| (stream, report)).into_iter().chain([(query, Record::Done)]).collect();
+        assert_eq!(records[4_096..], last, "{filter}");
+        served.join().expect("the agent ends");
+    }
 }
