@@ -132,6 +132,9 @@ pub(crate) fn parse_lines(text: &str) -> Result<Vec<TokenLine<'_>>, String> {
             texts.into_iter().map(line).collect::<Result<_, _>>()?
         }
     };
+    if let Some(text) = lines.iter().find_map(mistaken_comment) {
+        warn(text);
+    }
     let is_duplicate =
         |line: &TokenLine<'_>| lines.iter().filter(|other| other.token == line.token).count() > 1;
     match lines.iter().any(is_duplicate) {
@@ -145,6 +148,20 @@ fn parse_named(line: &str) -> Option<TokenLine<'_>> {
     let [name, right, token] = words[..] else { return None };
     let (_, right) = RIGHTS.into_iter().find(|(word, _)| *word == right)?;
     Some(TokenLine { name: Some(name), right, token })
+}
+
+/// Returns a warning for a line that looks like a comment, but grants access. It does not quote the line.
+fn mistaken_comment(line: &TokenLine<'_>) -> Option<&'static str> {
+    match line.name {
+        Some(name) if name.starts_with('#') => Some(
+            "a client in the token file has a name that begins with #, and its token is valid. To revoke it, delete the line",
+        ),
+        None if line.token.starts_with("# ") => Some(
+            "the only line of the token file looks like a comment, but is taken as a token with all rights. If it is a \
+             comment, add a random token",
+        ),
+        _ => None,
+    }
 }
 
 /// Returns the second of three words and the right that it is probably meant to be.
@@ -238,6 +255,18 @@ mod tests {
                 parse_lines(text).is_err_and(|error| error.starts_with(why) && !error.contains("t0ken")),
                 "{text}"
             );
+        }
+    }
+
+    #[test]
+    fn a_line_that_looks_like_a_comment_but_grants_access_is_recognised() {
+        let warns =
+            |text| parse_lines(text).expect("tokens").iter().any(|line| mistaken_comment(line).is_some());
+        for text in ["s3cret\n#ci all t0ken", "#ci all t0ken", "# tokens of clients", "# ci read t0ken"] {
+            assert!(warns(text), "{text}");
+        }
+        for text in ["s3cret\n# ci all t0ken", "# clients\nci all #t0ken", "#s3cret"] {
+            assert!(!warns(text), "{text}");
         }
     }
 
