@@ -14,11 +14,12 @@ use smol::channel::{self, Sender};
 use smol::future::FutureExt;
 use smol::lock::Semaphore;
 use smol::{Async, Timer};
-use swim_talk::{CallError, CallErrorKind, FormatName, Raw, TopicId};
+use swim_talk::{Bytes, CallError, CallErrorKind, Dest, FormatName, Raw, Topic, TopicId};
 
 use crate::adapter::Handle;
 use crate::bridge::{self, OTHER_SYSTEM, Subscription};
 use crate::endpoint::{Endpoint, PORT, parse_endpoint, parse_peer};
+use crate::losses::Loss;
 use crate::problem::Problem;
 use crate::sync::Mutex;
 use crate::tasks::{self, within};
@@ -103,8 +104,21 @@ fn register(method: &str) -> String {
     format!("bridge/cbor/{method}")
 }
 
+fn topic_name(method: &str) -> String {
+    format!("cbor/{method}")
+}
+
 fn topic(method: &str) -> TopicId {
-    TopicId::new(&format!("cbor/{method}"), Raw::NAME)
+    TopicId::new(&topic_name(method), Raw::NAME)
+}
+
+/// Forwards the notification of a client. It is not published, because it must run the handlers of the method.
+fn notify(ours: &Handle, method: &str, arguments: &[u8]) {
+    let topic: Topic<Bytes, Bytes, Raw> = Topic::named(topic_name(method));
+    // A client cannot be made to wait over UDP.
+    if ours.tell(Dest::All, &topic, &Bytes::copy_from_slice(arguments)).is_err() {
+        Loss::Internal.add(1);
+    }
 }
 
 impl CborBridge {
@@ -130,7 +144,7 @@ impl CborBridge {
                     tasks::spawn(Arc::clone(&self).serve_client(from, id, method, arguments)).detach();
                 }
                 Some(Message::Notification { method, arguments }) => {
-                    bridge::publish(&self.ours, topic(method), arguments.as_bytes());
+                    notify(&self.ours, method, arguments.as_bytes());
                 }
                 Some(Message::Response { id, result }) => self.complete(from, id, result),
                 None => tracing::debug!(%from, "dropped an invalid datagram"),
@@ -255,7 +269,12 @@ impl CborBridge {
         let encoded_id = [&[0x1a][..], &id.to_be_bytes()].concat();
         let request =
             Message::Request { id: Item::read(&encoded_id).unwrap_or(Item::NULL), method, arguments };
-        let _lost = self.socket.send_to(&request.encode(), service).await;
+        let datagram = request.encode();
+        // Other errors count as a lost datagram.
+        if self.socket.send_to(&datagram, service).await.is_err() && datagram.len() > DATAGRAM_MAX {
+            self.pending.lock().remove(&id);
+            return Err(CallError::new(CallErrorKind::TooLong, "the request does not fit into a datagram"));
+        }
         let response = within(Some(timeout), responses.recv()).await;
         self.pending.lock().remove(&id);
         match response {
@@ -310,7 +329,38 @@ fn decode_fault(fault: &cbor::Fault<'_>) -> CallError {
 
 #[cfg(test)]
 mod tests {
+    use smol::future::block_on;
+
     use super::*;
+    use crate::bridge::tests::{member, soon};
+
+    #[test]
+    fn a_notification_runs_the_handler_of_its_method() {
+        let ours = member();
+        let topic: Topic<Bytes, Bytes, Raw> = Topic::new("cbor/add");
+        let (sender, calls) = channel::unbounded();
+        let handler = move |arguments, _| {
+            sender.try_send(arguments).expect("the test waits");
+            async { Ok(Bytes::new()) }
+        };
+        let _service = ours.serve(&topic, 1, handler).expect("a service");
+        notify(&ours, "add", b"\x82\x01\x02");
+        assert_eq!(block_on(soon(calls.recv())), Ok(Bytes::from_static(b"\x82\x01\x02")));
+    }
+
+    #[test]
+    fn a_request_that_does_not_fit_into_a_datagram_fails_at_once() {
+        let socket = UdpSocket::bind("127.0.0.1:0").and_then(Async::new).expect("a socket");
+        let service = socket.get_ref().local_addr().expect("an address");
+        let calls = Arc::new(Semaphore::new(1));
+        let bridge =
+            CborBridge { ours: member(), socket, calls, pending: Mutex::default(), last_id: 0.into() };
+        // An array with a byte string of 65 535 bytes.
+        let arguments = [&[0x81, 0x59, 0xff, 0xff][..], &vec![0; 0xffff]].concat();
+        let response = block_on(bridge.call("add", Item::read(&arguments).expect("CBOR"), service, TIMEOUT));
+        assert_eq!(response.map_err(|fault| fault.kind()), Err(CallErrorKind::TooLong));
+        assert!(bridge.pending.lock().is_empty());
+    }
 
     #[test]
     fn faults_have_the_texts_of_the_original() {

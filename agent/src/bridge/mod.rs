@@ -120,13 +120,6 @@ async fn request(
     Ok(response.to_vec())
 }
 
-/// Sends raw bytes to all subscribers of a topic.
-fn publish(ours: &Handle, topic: TopicId, body: &[u8]) {
-    if let Err(error) = ours.with(|talk, now| talk.publish(now, topic, "", Bytes::copy_from_slice(body))) {
-        tracing::debug!(%error, "a message was lost");
-    }
-}
-
 fn raw_topic(topic: TopicId) -> Topic<Bytes, Bytes, Raw> {
     Topic::from_id(topic)
 }
@@ -166,5 +159,23 @@ impl Subscription {
 impl Drop for Subscription {
     fn drop(&mut self) {
         self.ours.with(|talk, now| talk.close(now, self.inbox));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use swim_core::Keyring;
+
+    use super::*;
+    use crate::tasks::within;
+
+    /// Starts the only member of a cluster.
+    pub(super) fn member() -> Handle {
+        let member = adapter_smol::talk::member("tests", "bridge", Keyring::plain()).bind("127.0.0.1:0");
+        member.spawn().expect("a member").0
+    }
+
+    pub(super) async fn soon<T>(future: impl Future<Output = T>) -> T {
+        within(Some(Duration::from_secs(60)), future).await.expect("it happens")
     }
 }

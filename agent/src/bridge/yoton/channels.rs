@@ -155,7 +155,7 @@ pub(super) struct StateChannels {
 struct ChannelValues {
     /// Value that either system has set last.
     last: Vec<u8>,
-    /// Value that our cluster has set last.
+    /// Value of our cluster, as this bridge has last read or written it.
     ours: Vec<u8>,
 }
 
@@ -168,9 +168,12 @@ impl StateChannels {
     /// that.
     pub(super) fn receive(&self, ours: Option<&Handle>, slot: u64, body: &[u8]) {
         let Some(name) = self.names.get(&slot) else { return };
-        let is_new = self.values.lock().entry(slot).or_default().set(body);
-        if let Some(ours) = ours.filter(|_| is_new) {
-            set_state(ours, name, body);
+        let mut values = self.values.lock();
+        let values = values.entry(slot).or_default();
+        if values.set(body)
+            && let Some(ours) = ours
+        {
+            values.copy_to(ours, name);
         }
     }
 
@@ -183,11 +186,11 @@ impl StateChannels {
 
     /// Replaces the previous oldest bridge, which may have ended before it had copied all states.
     fn take_over(&self, ours: &Handle, network: &Network) {
-        for (slot, values) in &*self.values.lock() {
+        for (slot, values) in &mut *self.values.lock() {
             if let Some(name) = self.names.get(slot)
                 && values.last != values.ours
             {
-                set_state(ours, name, &values.last);
+                values.copy_to(ours, name);
             }
         }
         self.send_all(network);
@@ -197,8 +200,9 @@ impl StateChannels {
     /// does that.
     fn check_ours(&self, ours: &Handle, network: Option<&Network>) {
         for (&slot, name) in &self.names {
-            let value = ours.with_node(|node| node.channel(name).map(|channel| channel.value.to_vec()));
+            // Locked before the read, or a context's write in between would look older than this value.
             let mut values = self.values.lock();
+            let value = ours.with_node(|node| node.channel(name).map(|channel| channel.value.to_vec()));
             let values = values.entry(slot).or_default();
             if let Some(value) = value.filter(|value| values.ours != *value) {
                 values.ours.clone_from(&value);
@@ -221,11 +225,14 @@ impl ChannelValues {
         }
         is_new
     }
-}
 
-fn set_state(ours: &Handle, name: &str, value: &[u8]) {
-    if let Err(error) = ours.set_state(name, value) {
-        tracing::warn!(name, %error, "cannot copy a state to this cluster");
+    /// Writes the last value to our cluster.
+    fn copy_to(&mut self, ours: &Handle, name: &str) {
+        match ours.set_state(name, &self.last) {
+            // A member may restore the previous value before the next check, and that is a change, too.
+            Ok(()) => self.ours.clone_from(&self.last),
+            Err(error) => tracing::warn!(name, %error, "cannot copy a state to this cluster"),
+        }
     }
 }
 
@@ -295,6 +302,21 @@ mod tests {
             Err(CallError::refused("division by zero"))
         );
         assert_eq!(decode_result(b"n".to_vec()), Ok(b"n".to_vec()));
+    }
+
+    #[test]
+    fn a_state_that_a_member_restores_between_two_checks_replaces_that_of_a_context() {
+        let ours = bridge::tests::member();
+        let states = StateChannels::new([(8, "mode.txt".into())].into());
+        ours.set_state("mode.txt", "idle").expect("a channel");
+        states.check_ours(&ours, None);
+        states.receive(Some(&ours), 8, b"busy");
+        states.check_ours(&ours, None);
+        assert_eq!(states.values.lock()[&8].last, b"busy");
+        states.receive(Some(&ours), 8, b"failed");
+        ours.set_state("mode.txt", "busy").expect("a channel");
+        states.check_ours(&ours, None);
+        assert_eq!(states.values.lock()[&8].last, b"busy");
     }
 
     #[test]

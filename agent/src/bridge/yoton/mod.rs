@@ -11,6 +11,7 @@
 
 mod channels;
 mod network;
+mod publisher;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{TcpListener, ToSocketAddrs};
@@ -25,6 +26,7 @@ use swim_talk::{FormatName, Raw, TopicId};
 
 use self::channels::{FullQueues, PendingCalls, StateChannels};
 use self::network::{Network, ReceivedPackage};
+use self::publisher::Publisher;
 use crate::adapter::Handle;
 use crate::bridge::{self, OTHER_SYSTEM, Subscription};
 use crate::clock::Clock;
@@ -66,15 +68,15 @@ pub(crate) struct Args {
 }
 
 /// Purpose of a slot or topic.
-#[derive(Clone, Copy)]
+#[derive(Clone)]
 enum Route {
     Publish {
-        topic: TopicId,
+        publisher: Arc<Publisher>,
         slot: u64,
     },
     /// Status of subscribers in sync mode, for which publishers wait.
     Sync {
-        topic: TopicId,
+        publisher: Arc<Publisher>,
         slot: u64,
     },
     /// Requests of contexts for members. The replies are sent to `reply_slot`.
@@ -107,12 +109,15 @@ pub(crate) fn start(options: &Args, ours: &Handle) -> Result<(), Problem> {
     let listener = options.listen.as_deref().map(listen).transpose()?;
     let (mut slots, mut topics) = (BTreeMap::new(), BTreeMap::new());
     for name in &options.channel {
-        let publish = Route::Publish { topic: topic(name), slot: slot(name, "pub-sub")? };
-        slots.insert(slot(name, "pub-sub")?, publish);
+        let publisher = Publisher::new(ours, &topic_name(name));
+        let publish = Route::Publish { publisher, slot: slot(name, "pub-sub")? };
+        slots.insert(slot(name, "pub-sub")?, publish.clone());
         topics.insert(topic(name), publish);
-        let (topic, slot) = (topic(&format!("{name}.sub-pub")), slot(name, "sub-pub")?);
-        slots.insert(slot, Route::Sync { topic, slot });
-        topics.insert(topic, Route::Sync { topic, slot });
+        let status = format!("{name}.sub-pub");
+        let publisher = Publisher::new(ours, &topic_name(&status));
+        let sync = Route::Sync { publisher, slot: slot(name, "sub-pub")? };
+        slots.insert(slot(name, "sub-pub")?, sync.clone());
+        topics.insert(topic(&status), sync);
     }
     for name in &options.answer {
         let reply_slot = slot(name, "obj.rep-req")?;
@@ -147,8 +152,12 @@ pub(crate) fn start(options: &Args, ours: &Handle) -> Result<(), Problem> {
     Ok(())
 }
 
+fn topic_name(name: &str) -> String {
+    format!("yoton/{name}")
+}
+
 fn topic(name: &str) -> TopicId {
-    TopicId::new(&format!("yoton/{name}"), Raw::NAME)
+    TopicId::new(&topic_name(name), Raw::NAME)
 }
 
 fn slot(name: &str, pattern: &str) -> Result<u64, Problem> {
@@ -201,12 +210,9 @@ impl YotonBridge {
             // Messages from another bridge of this cluster originate from our own members.
             let is_broadcast = is_oldest && !self.bridges.contains(package.source);
             match slots.get(&package.slot) {
-                Some(Route::Publish { topic, .. }) if is_broadcast => {
-                    bridge::publish(&self.ours, *topic, &body);
-                }
-                Some(&Route::Sync { topic, slot }) if is_broadcast => {
-                    let status = self.their_full_queues.update(slot, package.source, &body);
-                    bridge::publish(&self.ours, topic, status);
+                Some(Route::Publish { publisher, .. }) if is_broadcast => publisher.publish(&body),
+                Some(Route::Sync { publisher, slot }) if is_broadcast => {
+                    publisher.publish(self.their_full_queues.update(*slot, package.source, &body));
                 }
                 Some(&Route::Answer { topic, reply_slot }) => {
                     tasks::spawn(Arc::clone(&self).answer_context(package, topic, reply_slot, body)).detach();
