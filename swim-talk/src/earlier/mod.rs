@@ -35,6 +35,7 @@
 //! | 0.10 | tell subscribers from servers beyond 224 topics | | takes such a subscriber for a server of some topics |
 //! | 0.10 | keep the order of broadcasts across their sender's runs | | starts its stamps at 1, and skips a frontier on a link |
 //! | 0.10 | send and take a schema ahead of its first value, and forward a mismatch | | sends it on request, and only directly |
+//! | 0.10 | keep a request with `run_to_end` open after its link has broken | | skips that id |
 //!
 //! Where no sign is named, members treat all releases alike. Watches and channels are the matter of `swim-core`, and Python's rows
 //! that of its package; each has a module `earlier`, too.
