@@ -5,8 +5,8 @@
 
 #![forbid(unsafe_code)]
 
+mod bridges;
 mod files;
-mod frames;
 mod node;
 mod pair;
 mod rpc;
@@ -14,12 +14,13 @@ mod startup;
 mod talk;
 
 pub use agent::fuzz::{dns, http, settings};
+pub use bridges::{cbor, swim_protocol, yoton};
 pub use files::{scenario, text, trace};
-pub use frames::{cbor, frame, message, seal, stream, swim_protocol, yoton};
+pub use fuzz_codec::{frame, keyring, message, seal, stream};
 pub use node::node;
 pub use pair::pair;
 pub use rpc::serf_rpc;
-pub use startup::{config, keyring, snapshot};
+pub use startup::{config, snapshot};
 pub use talk::talk;
 
 /// Panics if a property is violated for these bytes, including the limit on memory. Returns whether the input was
@@ -49,28 +50,3 @@ pub const TARGETS: [(&str, Target); 20] = [
     ("trace", trace),
     ("yoton", yoton),
 ];
-
-/// Runs `call`, which handles `input` bytes, and checks that it allocates at most four times as much plus 64 KiB.
-pub(crate) fn bounded<R>(input: usize, call: impl FnOnce() -> R) -> R {
-    let mut result = None;
-    let used = allocation_counter::measure(|| result = Some(call()));
-    let limit = 4 * input as u64 + (64 << 10);
-    assert!(used.bytes_max <= limit, "{input} bytes cost {} bytes of memory", used.bytes_max);
-    result.expect("the closure was called")
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_call_within_the_limit_passes() {
-        assert_eq!(bounded(1_000, || vec![0_u8; 60_000].len()), 60_000);
-    }
-
-    #[test]
-    #[should_panic = "bytes of memory"]
-    fn a_call_that_allocates_more_panics() {
-        bounded(1_000, || vec![0_u8; 80_000].len());
-    }
-}

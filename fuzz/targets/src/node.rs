@@ -13,9 +13,9 @@ use swim_core::{
     StreamId, StreamInput, Transmit,
 };
 
-use crate::bounded;
-use crate::frames::{cluster, framed, header, keyring, sealed, sealed_for_stream, suite};
 use crate::startup::{Settings, configuration};
+use fuzz_codec::bounded;
+use fuzz_codec::frames::{cluster, framed, header, keyring, sealed, sealed_for_stream, suite};
 
 #[derive(Arbitrary, Debug)]
 enum NodeOperation<'a> {

@@ -10,9 +10,9 @@ use arbitrary::{Arbitrary, Unstructured};
 use swim_codec::{Ack, Claim, Epoch, Header, Incarnation, MemberId, Message, Name, Status};
 use swim_core::{Addr, Config, Instant, Keyring, Machine as _, Node, State, Transmit};
 
-use crate::bounded;
-use crate::frames::{cluster, header, sealed};
 use crate::node::{addr, drain, local};
+use fuzz_codec::bounded;
+use fuzz_codec::frames::{cluster, header, sealed};
 
 /// A claim about one of four members.
 #[derive(Arbitrary, Clone, Copy, Debug)]

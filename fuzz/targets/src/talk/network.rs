@@ -9,8 +9,8 @@ use swim_core::{Config, Epoch, Event, Instant, Link, Local, Machine, Node, Strea
 use swim_talk::{Talk, TalkConfig};
 
 use super::payload;
-use crate::frames::keyring;
 use crate::node::{addr, local};
+use fuzz_codec::frames::keyring;
 
 /// Number of members with a program. They come first.
 pub(super) const PROGRAMS: usize = 2;

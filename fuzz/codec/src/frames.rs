@@ -1,16 +1,11 @@
-//! Targets for bytes of a peer: frames of `swim-codec`, and the protocols in `interop`. The frames that targets send go
-//! from alice to bob, in the cluster and with the key of `docs/wire.md`.
+//! Targets for the frames of a peer, and functions that build such frames. Those go from alice to bob, in the cluster
+//! and with the key of `docs/wire.md`.
 
 use std::cell::RefCell;
 use std::sync::LazyLock;
 
 use arbitrary::{Arbitrary, Unstructured};
 use crc32c::crc32c;
-use hmac::{Hmac, KeyInit, Mac};
-use interop::cbor::{self, Item};
-use interop::swim_protocol::Secret;
-use interop::yoton::{Greeting, Object, Objects, Package};
-use sha2::Sha256;
 use swim_codec::{
     ClusterId, Epoch, Fingerprint, FrameWriter, HEADER_LEN, Header, Key, Keyring, Message, Name, Nonce, Ping,
     Sequence, StreamDecoder, Suite,
@@ -36,37 +31,44 @@ static HEADER: LazyLock<Header> = LazyLock::new(|| Header {
     destination: Name::new("bob").expect("short").id().destination(),
 });
 /// Position of the key id in a frame.
-pub(crate) const KEY_AT: usize = 3;
+const KEY_AT: usize = 3;
 /// Length of the checksum of a plain frame.
 const TAG_LEN: usize = 4;
 /// Maximum length of a frame; more than any input.
 const BUDGET: usize = 1 << 20;
 
-pub(crate) fn cluster() -> ClusterId {
+/// Returns the cluster of all frames.
+#[must_use]
+pub fn cluster() -> ClusterId {
     HEADER.cluster
 }
 
-pub(crate) fn header() -> Header {
+/// Returns the header of alice's first frame.
+#[must_use]
+pub fn header() -> Header {
     *HEADER
 }
 
 /// Returns a plain keyring, or one with the documented key for a suite, by number.
-pub(crate) fn keyring(seal: u8) -> Keyring {
+#[must_use]
+pub fn keyring(seal: u8) -> Keyring {
     KEYRINGS[usize::from(seal) % KEYRINGS.len()].clone()
 }
 
 /// Like [`keyring`], but reuses a keyring, which has cached the subkeys of senders.
-pub(crate) fn with_keyring<R>(seal: u8, call: impl FnOnce(&mut Keyring) -> R) -> R {
+fn with_keyring<R>(seal: u8, call: impl FnOnce(&mut Keyring) -> R) -> R {
     REUSED_KEYRINGS.with_borrow_mut(|keyrings| call(&mut keyrings[usize::from(seal) % keyrings.len()]))
 }
 
 /// Returns a suite by number.
-pub(crate) fn suite(number: u8) -> Suite {
+#[must_use]
+pub fn suite(number: u8) -> Suite {
     Suite::ALL[usize::from(number) % Suite::ALL.len()]
 }
 
 /// Returns a plain frame with this body.
-pub(crate) fn framed(body: &[u8]) -> Vec<u8> {
+#[must_use]
+pub fn framed(body: &[u8]) -> Vec<u8> {
     let mut bytes = Vec::new();
     keyring(0).frame(&header(), BUDGET, &mut bytes).seal();
     bytes.truncate(HEADER_LEN);
@@ -76,7 +78,7 @@ pub(crate) fn framed(body: &[u8]) -> Vec<u8> {
 
 /// Replaces the start of the header and appends the checksum, so that the bytes are a plain frame of this cluster.
 /// `None` if they are shorter than a header.
-pub(crate) fn repaired(bytes: &[u8]) -> Option<Vec<u8>> {
+fn repaired(bytes: &[u8]) -> Option<Vec<u8>> {
     let template = framed(&[]);
     let (fixed, rest) = (&template[..12], bytes.get(12..)?);
     (bytes.len() >= HEADER_LEN).then(|| with_checksum([fixed, rest].concat()))
@@ -88,14 +90,14 @@ fn with_checksum(mut bytes: Vec<u8>) -> Vec<u8> {
 }
 
 /// Returns a sealed frame with messages that were decoded before.
-pub(crate) fn sealed(keyring: &mut Keyring, header: &Header, messages: &[Message<'_>]) -> Vec<u8> {
+pub fn sealed(keyring: &mut Keyring, header: &Header, messages: &[Message<'_>]) -> Vec<u8> {
     let mut bytes = Vec::new();
     write(keyring.frame(header, BUDGET, &mut bytes), messages);
     bytes
 }
 
 /// Returns the same frame with its length prefix, for a stream.
-pub(crate) fn sealed_for_stream(keyring: &mut Keyring, header: &Header, messages: &[Message<'_>]) -> Vec<u8> {
+pub fn sealed_for_stream(keyring: &mut Keyring, header: &Header, messages: &[Message<'_>]) -> Vec<u8> {
     let mut bytes = Vec::new();
     write(keyring.stream_frame(header, BUDGET, &mut bytes), messages);
     bytes
@@ -107,7 +109,7 @@ fn write(mut frame: FrameWriter<'_>, messages: &[Message<'_>]) {
 }
 
 /// Returns the body of a plain frame.
-pub(crate) fn body(frame: &[u8]) -> &[u8] {
+fn body(frame: &[u8]) -> &[u8] {
     &frame[HEADER_LEN..frame.len() - TAG_LEN]
 }
 
@@ -271,64 +273,4 @@ fn frames<'a>(chunks: impl IntoIterator<Item = &'a [u8]>) -> (Vec<u8>, bool) {
         }
     }
     (frames, false)
-}
-
-const SECRET: &[u8] = b"secret";
-
-/// Each signed pickle is rejected or a packet, which is unchanged after encoding. Returns whether it is a packet.
-#[must_use]
-pub fn swim_protocol(bytes: &[u8]) -> bool {
-    let datagram = signed(bytes);
-    let secret = Secret::new(SECRET);
-    let Ok(packet) = bounded(bytes.len(), || secret.open(&datagram)) else { return false };
-    let written = secret.seal(&packet, [1; 16]);
-    assert_eq!(secret.open(&written), Ok(packet));
-    true
-}
-
-/// The bytes are rejected or a message of CBOR-RPC, which is unchanged after encoding. Returns whether they are a
-/// message.
-#[must_use]
-pub fn cbor(bytes: &[u8]) -> bool {
-    let Some(message) = bounded(bytes.len(), || cbor::Message::read(bytes)) else { return false };
-    assert_eq!(cbor::Message::read(&message.encode()), Some(message));
-    if let cbor::Message::Response { result: Err(fault), .. } = message {
-        for (_, value) in fault.context() {
-            assert_eq!(Item::read(value.as_bytes()), Some(value));
-            // Only an empty text has an empty `Display`.
-            assert_eq!(value.to_string().is_empty(), value.as_text() == Some(""), "{value:?}");
-        }
-    }
-    true
-}
-
-/// The bytes are rejected or values of Yoton, which are unchanged after encoding. Returns whether they are valid.
-#[must_use]
-pub fn yoton(bytes: &[u8]) -> bool {
-    if let Some(greeting) = Greeting::read(bytes) {
-        assert_eq!(Greeting::read(greeting.encode().as_bytes()), Some(greeting));
-    }
-    if let Some((package, _)) = bytes.first_chunk().and_then(Package::read) {
-        assert_eq!(package.encode(b"").first_chunk().and_then(Package::read), Some((package, 0)));
-    }
-    let Some(objects) = bounded(bytes.len(), || Objects::read(bytes)) else { return false };
-    for object in objects.take(64) {
-        let mut written = Vec::new();
-        object.encode(&mut written);
-        let mut again = Vec::new();
-        Object::read(&written).expect("a valid encoding").encode(&mut again);
-        assert_eq!(written, again, "{object:?}");
-    }
-    !bytes.is_empty()
-}
-
-/// Signs a pickle like a member of the cluster.
-fn signed(pickle: &[u8]) -> Vec<u8> {
-    let mut keyed = Hmac::<Sha256>::new_from_slice(SECRET).expect("any length");
-    keyed.update(b"0.6.3");
-    keyed.update(pickle);
-    let len = u32::try_from(pickle.len()).expect("short").to_be_bytes();
-    let prefix = [0, 32, len[0], len[1], len[2], len[3]];
-    let prefix = prefix.iter().zip(b"SWIM?!").map(|(byte, mask)| byte ^ mask);
-    prefix.chain(keyed.finalize().into_bytes()).chain(pickle.iter().copied()).collect()
 }
