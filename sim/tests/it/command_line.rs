@@ -137,7 +137,29 @@ fn the_list_has_a_line_for_every_scenario_and_every_command() {
     let (scenarios, commands) = (sim("list").stdout, sim("list --commands --json").stdout);
     assert_eq!(scenarios.lines().count(), sim::scenario::LIBRARY.len() + 1);
     assert_eq!(commands.lines().count(), sim::scenario::verbs().count());
-    assert!(scenarios.contains("split_in_half"), "{scenarios}");
+    let first: Vec<_> = scenarios.lines().take(12).collect();
+    assert!(first[0].starts_with("crash ") && first[11].starts_with("a_worker_leaves"), "{scenarios}");
+    assert!(first.iter().all(|line| line.len() <= 120), "{scenarios}");
+}
+
+#[test]
+fn a_run_that_ends_during_a_timed_fault_says_so() {
+    let run = |name, rest| {
+        let text = format!("cluster 2\npartition n0 | n1 for 3 s\n{rest}");
+        sim(&format!("run {}", file(name, text)))
+    };
+    run("early.txt", "expect no false deaths").refused(0, "add `run 3 s`");
+    assert!(!run("complete.txt", "run 3 s").stderr.contains("add `run"));
+}
+
+#[test]
+fn a_repair_says_that_it_ends_the_latency_between_zones() {
+    let remarks = |name, commands| {
+        let output = sim(&format!("run {}", file(name, format!("cluster 2\n{commands}")))).printed(0);
+        output.matches("`reconnect` keeps it").count()
+    };
+    assert_eq!(remarks("distant.txt", "zones n0 | n1 20 ms\nrepair\nrepair"), 1);
+    assert_eq!(remarks("near.txt", "zones n0 | n1\nlink n0 -> n1 20 ms\nrepair"), 0);
 }
 
 #[depth::large_test]

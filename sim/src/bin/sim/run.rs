@@ -39,6 +39,22 @@ pub(crate) struct List {
     pub(crate) json: bool,
 }
 
+/// Scenarios that `sim list` prints first, because each shows one common fault in a few lines.
+const INTRODUCTORY: [&str; 12] = [
+    "crash",
+    "a_member_leaves",
+    "split_in_half",
+    "a_minority_is_cut_off",
+    "a_split_in_three",
+    "a_third_crashes_at_once",
+    "a_rolling_restart",
+    "a_flapping_network",
+    "heavy_loss",
+    "mass_join",
+    "registers_reach_all_members",
+    "a_worker_leaves_with_a_job",
+];
+
 pub(crate) fn list(list: &List) -> Result<Verdict, Misuse> {
     let mut entries = Vec::new();
     if list.commands {
@@ -58,15 +74,22 @@ pub(crate) fn list(list: &List) -> Result<Verdict, Misuse> {
         }
         entries.push(("seed".into(), "One seed of a sweep: random faults in random order.".into()));
     }
-    let names = entries.iter().map(|(name, _)| name.len());
-    let (width, separator) =
-        if list.commands || list.exemptions { (0, "\n    ") } else { (names.max().unwrap_or(0), "  ") };
-    for (name, about) in entries {
-        if list.json {
+    let style = output::COMMAND;
+    if list.json {
+        for (name, about) in entries {
             output::line(json!({ "name": name, "about": about }));
-        } else {
-            let style = output::COMMAND;
-            output::line(format_args!("{style}{name:<width$}{style:#}{separator}{about}"));
+        }
+    } else if list.commands || list.exemptions {
+        for (name, about) in entries {
+            output::line(format_args!("{style}{name}{style:#}\n    {about}"));
+        }
+    } else {
+        let rank = |name: &str| INTRODUCTORY.iter().position(|it| *it == name).unwrap_or(INTRODUCTORY.len());
+        entries.sort_by_key(|(name, _)| rank(name));
+        let width = INTRODUCTORY.map(str::len).into_iter().max().unwrap_or(0);
+        for (name, about) in entries {
+            let first_sentence = about.split_inclusive(". ").next().unwrap_or_default().trim_end();
+            output::line(format_args!("{style}{name:<width$}{style:#}  {first_sentence}"));
         }
     }
     Ok(Verdict::Good)
@@ -125,6 +148,13 @@ pub(crate) fn run(run: &Run) -> Result<Verdict, Misuse> {
         if run.json { play_as_json(&scenario, seed, &watch) } else { play(&scenario, seed, &watch) };
     let seconds = start.elapsed().as_secs_f64();
     eprintln!("{seconds:.3} s, {:.0} calls/s", outcome.calls as f64 / seconds);
+    if outcome.violation.is_none() && !outcome.remaining_fault.is_zero() {
+        let seconds = outcome.remaining_fault.as_secs_f64().ceil();
+        eprintln!(
+            "sim: the scenario ended {seconds} s before a fault did, because faults take no time; \
+             add `run {seconds} s` before the expectations"
+        );
+    }
 
     let nodes = run.nodes.map_or_else(String::new, |nodes| format!(" --nodes {nodes}"));
     let class = run.class.map_or_else(String::new, |class| format!(" --class {}", class.name()));

@@ -419,6 +419,7 @@ mod tests {
     fn the_error_of_a_misspelt_command_has_the_right_one() {
         let text = complaint("cluster 4\n\n# Now.\npartiton half | rest");
         assert_eq!(text, "story:4: no command \"partiton\"; did you mean \"partition\"?");
+        assert!(complaint("cluster 4\nheal").ends_with("did you mean \"reconnect\"?"));
     }
 
     #[test]

@@ -1,6 +1,7 @@
 //! Runs a scenario, line by line.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::mem;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::rc::Rc;
 use std::time::Duration;
@@ -143,6 +144,7 @@ impl Scenario {
             hash: cluster.trace_hash(),
             marks: marks.hit(),
             judgements: tallies.map(Tallies::judgements).unwrap_or_default(),
+            remaining_fault: stage.timed_faults_end.since(cluster.now()),
         }
     }
 
@@ -232,6 +234,10 @@ fn execute(stage: &mut Stage<impl Participant>, command: &Command) -> Result<Vec
             let changed = change(stage, act);
             stage.world.steady.set(Some(stage.now()));
             changed?;
+            let is_repair = |fault: &Fault| matches!(fault, Fault::Network(NetworkFault::Repair));
+            if act.faults().iter().any(is_repair) && mem::take(&mut stage.has_links_between_zones) {
+                return Ok(vec!["the latency between zones has ended, too; `reconnect` keeps it".into()]);
+            }
         }
         Command::At { after, act } => {
             // The laws must not mistake the pauses between these commands for a steady cluster.
@@ -361,6 +367,8 @@ pub struct Outcome {
     pub marks: BTreeSet<&'static str>,
     /// How often each law of messages has demanded something, and how often it was excused.
     pub judgements: Judgements,
+    /// Time for which a fault with a duration would have continued after the last command.
+    pub remaining_fault: Duration,
 }
 
 /// Children of a run's seed: when nodes start, and what faults leave open.
@@ -388,6 +396,10 @@ pub(super) struct Stage<M: Participant> {
     pub(super) faulty_since: Option<Instant>,
     /// Duration of the longest fault of the network with an end.
     pub(super) longest_fault: Duration,
+    /// When the last of those ends.
+    timed_faults_end: Instant,
+    /// Whether `zones` has set links that no `repair` has reset.
+    has_links_between_zones: bool,
     /// Announces faults to the laws of messages.
     pub(super) announcer: Announcer,
     /// Whether the scenario has a thief, and has not reached `expect progress`.
@@ -473,6 +485,8 @@ impl<M: Participant> Stage<M> {
             busy_until: Instant::ZERO,
             faulty_since: None,
             longest_fault: Duration::ZERO,
+            timed_faults_end: Instant::ZERO,
+            has_links_between_zones: false,
             announcer,
             has_thief: false,
             voters: None,
@@ -544,8 +558,15 @@ impl<M: Participant> Stage<M> {
         self.note_change();
         self.busy_until = self.busy_until.max(self.now() + act.continues_for());
         match act {
-            Act::Passing { time, .. } => self.longest_fault = self.longest_fault.max(*time),
+            Act::Passing { time, .. } => {
+                self.longest_fault = self.longest_fault.max(*time);
+                self.timed_faults_end = self.timed_faults_end.max(self.now() + *time);
+            }
             Act::Faults(faults) | Act::OneByOne { faults, .. } => {
+                // Only `zones` sets both registers and links.
+                if let [Fault::Member(_), .., Fault::Network(NetworkFault::Link { .. })] = faults[..] {
+                    self.has_links_between_zones = true;
+                }
                 let is_lasting =
                     |fault: &Fault| matches!(fault, Fault::Network(_)) && fault.lasts() == FOR_EVER;
                 if faults.iter().any(is_lasting) {
@@ -566,6 +587,7 @@ impl<M: Participant> Stage<M> {
     /// Ends the faults of the network.
     pub(super) fn repair(&mut self) {
         self.world.repair();
+        self.has_links_between_zones = false;
         self.world.cluster.release();
         self.announcer.repair(self.world.cluster.now());
     }

@@ -41,7 +41,9 @@ impl<'a> Words<'a> {
     pub(super) fn verb(&mut self) -> Result<&'static Verb, Problem> {
         let word = self.text("a command")?;
         let Some(verb) = verbs().find(|verb| verb.name == word) else {
-            let similar = similar(word, verbs().map(|verb| verb.name));
+            // The usual word for the end of a partition is one letter from `steal`.
+            let similar =
+                if word == "heal" { Some("reconnect") } else { similar(word, verbs().map(|verb| verb.name)) };
             return Err(Problem::UnknownCommand { word: word.into(), similar });
         };
         self.usage = verb.usage;
