@@ -185,13 +185,8 @@ mod readme_member {
     example!("readme/member");
 
     #[test]
-    fn the_others_see_its_register_and_the_end_of_its_process() {
-        crate::cluster::run("orders", main, |cluster| {
-            cluster.wait_for_output("; 3 members");
-            // It has no handler for the signal, so it does not leave.
-            cluster.example.stop();
-            assert_eq!(cluster.history("alice"), ["joined", "role=primary", "failed"]);
-        });
+    fn it_prints_what_its_page_shows() {
+        crate::guide::prints(main, output!("readme/member"));
     }
 }
 

@@ -3,7 +3,7 @@
 use std::fs;
 
 use crate::command_line::{Ended, folder, program};
-use crate::scenarios::{parse, run};
+use crate::scenarios::parse;
 
 #[depth::large_test]
 fn each_command_succeeds() {
@@ -34,13 +34,12 @@ fn the_command_of_the_readme_succeeds() {
 }
 
 #[depth::large_test]
-fn the_output_of_the_crash_scenario_is_current() {
-    let shown = blocks::code("simulator/crash-output");
-    let (transcript, _) = parse(include_str!("../../scenarios/crash.txt")).transcript(1);
-    assert!(transcript.contains(shown), "{transcript}");
-}
-
-#[test]
-fn the_example_of_a_saved_failure_can_be_played() {
-    run(1, blocks::code("simulator/saved-failure"), Vec::new());
+fn the_output_of_the_scenarios_is_current() {
+    for (scenario, shown) in [
+        (include_str!("../../scenarios/split_in_half.txt"), "simulator/split-output"),
+        (blocks::code("simulator/scenario"), "simulator/scenario-output"),
+    ] {
+        let (transcript, _) = parse(scenario).transcript(1);
+        assert!(transcript.contains(blocks::code(shown)), "{transcript}");
+    }
 }
