@@ -96,18 +96,15 @@ fn read_lines<T>(file: &Path, convert: impl FnOnce(&[TokenLine<'_>]) -> T) -> Re
     Ok(convert(&lines))
 }
 
-/// Parses the lines of a token file. A token may contain spaces if it is the only one. Otherwise, lines that begin with
-/// `# ` are comments.
+/// Parses the lines of a token file. A token may contain spaces if it is the only one. Otherwise, comments are skipped.
 pub(crate) fn parse_lines(text: &str) -> Result<Vec<TokenLine<'_>>, String> {
     let alone = |token| TokenLine { name: None, right: Right::All, token };
     // Some editors end lines with a carriage return alone.
     let all = text.lines().flat_map(|line| line.split('\r'));
     let texts = (1..).zip(all.map(unquoted)).filter(|(_, line)| !line.is_empty());
-    let (comments, mut texts): (Vec<_>, Vec<_>) = texts.partition(|(_, line)| line.starts_with("# "));
-    if texts.is_empty() {
-        texts = comments;
-    }
+    let (comments, texts): (Vec<_>, Vec<_>) = texts.partition(|(_, line)| is_comment(line));
     let lines = match texts[..] {
+        [] if comments.len() == 1 => vec![alone(comments[0].1)],
         [] => return Err("it is empty; write a token into it".into()),
         [(_, only)] => {
             if let Some((word, right)) = mistyped_right(only) {
@@ -132,7 +129,7 @@ pub(crate) fn parse_lines(text: &str) -> Result<Vec<TokenLine<'_>>, String> {
             texts.into_iter().map(line).collect::<Result<_, _>>()?
         }
     };
-    if let Some(text) = lines.iter().find_map(mistaken_comment) {
+    if let Some(text) = mistaken_comment(&lines) {
         warn(text);
     }
     let is_duplicate =
@@ -150,15 +147,20 @@ fn parse_named(line: &str) -> Option<TokenLine<'_>> {
     Some(TokenLine { name: Some(name), right, token })
 }
 
+/// A single word such as `#x7Kq` is no comment, because a generated token may begin with `#`.
+fn is_comment(line: &str) -> bool {
+    line.starts_with('#') && (line.contains(char::is_whitespace) || line.trim_matches('#').is_empty())
+}
+
 /// Returns a warning for a line that looks like a comment, but grants access. It does not quote the line.
-fn mistaken_comment(line: &TokenLine<'_>) -> Option<&'static str> {
-    match line.name {
-        Some(name) if name.starts_with('#') => Some(
-            "a client in the token file has a name that begins with #, and its token is valid. To revoke it, delete the line",
-        ),
-        None if line.token.starts_with("# ") => Some(
+fn mistaken_comment(lines: &[TokenLine<'_>]) -> Option<&'static str> {
+    match lines {
+        [only] if only.name.is_none() && is_comment(only.token) => Some(
             "the only line of the token file looks like a comment, but is taken as a token with all rights. If it is a \
              comment, add a random token",
+        ),
+        [_, _, ..] if lines.iter().any(|line| line.name.is_none() && line.token.starts_with('#')) => Some(
+            "a word after # in the token file is a token with all rights. Put a space after the # of a comment",
         ),
         _ => None,
     }
@@ -259,10 +261,17 @@ mod tests {
     }
 
     #[test]
+    fn a_comment_beside_a_token_grants_nothing() {
+        let tokens = |text| parse_lines(text).map(|lines| lines.iter().map(|it| it.token).collect());
+        assert_eq!(tokens("# Tokens\n#\n####\n#ci send old\nops all new\n"), Ok(vec!["new"]));
+        assert_eq!(tokens("#x7Kq\nops all new"), Ok(vec!["#x7Kq", "new"]));
+        assert!(tokens("#\n#ci send old").is_err());
+    }
+
+    #[test]
     fn a_line_that_looks_like_a_comment_but_grants_access_is_recognised() {
-        let warns =
-            |text| parse_lines(text).expect("tokens").iter().any(|line| mistaken_comment(line).is_some());
-        for text in ["s3cret\n#ci all t0ken", "#ci all t0ken", "# tokens of clients", "# ci read t0ken"] {
+        let warns = |text| mistaken_comment(&parse_lines(text).expect("tokens")).is_some();
+        for text in ["s3cret\n#clients", "#ci all t0ken", "# tokens of clients", "# ci read t0ken"] {
             assert!(warns(text), "{text}");
         }
         for text in ["s3cret\n# ci all t0ken", "# clients\nci all #t0ken", "#s3cret"] {
