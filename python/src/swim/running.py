@@ -143,7 +143,9 @@ class Running:
         members that have left or failed (64 MiB), and the seconds for which these stay (until they are forgotten).
         """
         store = self._member.store()
-        store.configure(max_bytes, max_total_bytes, max_departed_bytes, keep_departed)
+        limits = (max_bytes, max_total_bytes, max_departed_bytes, keep_departed)
+        if any(limit is not None for limit in limits):  # each change requests the refused stores again
+            store.configure(*limits)
         return Store(store, self.name)
 
     def stores(self, prefix: str = "") -> dict[str, dict[str, bytes]]:

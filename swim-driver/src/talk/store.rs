@@ -139,7 +139,7 @@ impl Handle<Talk> {
     }
 }
 
-/// The key-values of this member. Dropping it changes nothing.
+/// The key-values of this member. It keeps the member running, like a [`Handle`]. Dropping it removes no values.
 #[derive(Clone)]
 pub struct OwnStore {
     cluster: Handle<Talk>,
