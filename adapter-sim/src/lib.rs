@@ -50,7 +50,7 @@
 //! | a process is as young as the run | [`uptime`](Cluster::uptime) |
 //! | a restart forgets peers and state channels | [`state_file`](Cluster::state_file) |
 //! | tasks outlive the program, and keep its member running | [`exits`](Cluster::exits) |
-//! | connections have no send buffer, and a crash resets them | [`Kernel::Linux`] |
+//! | connections have no send buffer, which slows down distant members, and a crash resets them | [`Kernel::Linux`] |
 //!
 //! These remain:
 //!
