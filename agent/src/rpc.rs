@@ -104,7 +104,10 @@ pub(crate) fn parse_lines(text: &str) -> Result<Vec<TokenLine<'_>>, String> {
     let texts = (1..).zip(all.map(unquoted)).filter(|(_, line)| !line.is_empty());
     let (comments, texts): (Vec<_>, Vec<_>) = texts.partition(|(_, line)| is_comment(line));
     let lines = match texts[..] {
-        [] if comments.len() == 1 => vec![alone(comments[0].1)],
+        [] if comments.len() == 1 => {
+            let (_, only) = comments[0];
+            vec![parse_named(only).unwrap_or(alone(only))]
+        }
         [] => return Err("it is empty; write a token into it".into()),
         [(_, only)] => {
             if let Some((word, right)) = mistyped_right(only) {
@@ -158,6 +161,10 @@ fn mistaken_comment(lines: &[TokenLine<'_>]) -> Option<&'static str> {
         [only] if only.name.is_none() && is_comment(only.token) => Some(
             "the only line of the token file looks like a comment, but is taken as a token with all rights. If it is a \
              comment, add a random token",
+        ),
+        [only] if only.name.is_some_and(|name| name.starts_with('#')) => Some(
+            "the only line of the token file looks like a comment, but its token stays valid. To revoke it, add a line \
+             with another token",
         ),
         [_, _, ..] if lines.iter().any(|line| line.name.is_none() && line.token.starts_with('#')) => Some(
             "a word after # in the token file is a token with all rights. Put a space after the # of a comment",
@@ -266,6 +273,12 @@ mod tests {
         assert_eq!(tokens("# Tokens\n#\n####\n#ci send old\nops all new\n"), Ok(vec!["new"]));
         assert_eq!(tokens("#x7Kq\nops all new"), Ok(vec!["#x7Kq", "new"]));
         assert!(tokens("#\n#ci send old").is_err());
+    }
+
+    #[test]
+    fn commenting_out_the_only_client_does_not_raise_its_rights() {
+        let ci = TokenLine { name: Some("#ci"), right: Right::Read, token: "t0ken" };
+        assert_eq!(parse_lines("#ci read t0ken\n"), Ok(vec![ci]));
     }
 
     #[test]
