@@ -126,10 +126,13 @@ fn pairs(text: &str, origin: &str) -> Vec<String> {
 
 fn begins_with_key(part: &str) -> bool {
     // Any other slash may belong to a value, as in `accept=text/html,text/xml;q=0.9`.
+    let may_have_slash = channel_of(part).is_some();
     let part = part.strip_prefix(SERVICE_PREFIX).or_else(|| channel_of(part)).unwrap_or(part);
     let Some((key, _)) = part.split_once('=') else { return false };
     let key = key.trim_end();
-    !key.is_empty() && !key.contains(|c: char| c.is_whitespace() || "\"'{}[]():/?&".contains(c))
+    !key.is_empty()
+        && !key.contains(|c: char| c.is_whitespace() || "\"'{}[]():?&".contains(c))
+        && (may_have_slash || !key.contains('/'))
 }
 
 /// Whether a value continues with a comment line, or with a tag whose key has a slash, such as `example.org/team=db`.
@@ -328,6 +331,14 @@ mod tests {
         assert_eq!(typed("set", "role"), ["role"]);
         assert_eq!(typed("registers", "a=1,state/leader=n1, b"), ["a=1", "state/leader=n1, b"]);
         assert_eq!(typed("registers", "labels=a,b"), ["labels=a,b"]);
+    }
+
+    #[test]
+    fn the_tag_of_a_channel_is_separated_even_if_the_channel_has_a_slash() {
+        assert_eq!(typed("set", "role=db,state/flag/x=on"), ["role=db", "state/flag/x=on"]);
+        for one in ["dirs=log,state/db/,a b=c", "urls=a,state/db?x=1", "accept=a/b,text/xml;q=0.9"] {
+            assert_eq!(typed("set", one), [one]);
+        }
     }
 
     #[test]
