@@ -27,8 +27,6 @@ pub(crate) fn read(file: &Path) -> Result<Layer, Problem> {
         let advice = if is_missing { ". Create one with: swim config --example > FILE" } else { "" };
         Problem::usage(format!("{}{advice}", cannot_read("", file, &error)))
     })?;
-    // The parser keeps carriage returns in a string of several lines, and a shell takes them for part of a word.
-    let text = Zeroizing::new(text.replace("\r\n", "\n"));
     parse(file, &text).or_else(|problem| {
         // Text copied from a web page may contain no-break spaces, which look like others.
         let no_break_spaces = ['\u{a0}', '\u{202f}'];
@@ -41,7 +39,12 @@ pub(crate) fn read(file: &Path) -> Result<Layer, Problem> {
 
 /// Reads the text of a settings file, or of a file with the value of one setting.
 pub(crate) fn read_text(file: &Path) -> io::Result<Zeroizing<String>> {
-    files::read(file, FILE_MAX)
+    let text = files::read(file, FILE_MAX)?;
+    // Allocated once: a buffer that grows would leave copies of a secret in memory.
+    let mut lines = Zeroizing::new(String::with_capacity(text.len()));
+    // A command of several lines would keep its carriage returns, and a shell takes them for part of a word.
+    lines.extend(text.split("\r\n").flat_map(|line| ["\n", line]).skip(1));
+    Ok(lines)
 }
 
 pub(crate) fn parse(file: &Path, text: &str) -> Result<Layer, Problem> {
@@ -259,5 +262,19 @@ impl FileText<'_> {
     fn error(&self, offset: usize, why: &str) -> Problem {
         let (file, line) = (self.file.display(), self.line(offset));
         Problem::usage(format!("{file}:{line}: {}", why.replace('\n', ", ")))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_file_with_the_value_of_a_setting_has_no_carriage_returns() {
+        let file = std::env::temp_dir().join(format!("swim-value-{}", std::process::id()));
+        std::fs::write(&file, "echo a\r\necho b\r\n").expect("a writable directory");
+        let text = read_text(&file).expect("a file");
+        std::fs::remove_file(file).expect("a file");
+        assert_eq!(*text, "echo a\necho b\n");
     }
 }
