@@ -9,7 +9,7 @@ use std::io::{self, Read as _, Write as _};
 use std::mem;
 use std::os::fd::{AsRawFd as _, RawFd};
 use std::os::unix::net::UnixStream;
-use std::pin::{Pin, pin};
+use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::task::{Context, Poll, Wake, Waker};
@@ -68,8 +68,26 @@ impl Waiters {
 enum Waiter {
     /// A future of asyncio for which a task waits. It is set when it is woken.
     Future(Py<PyAny>),
-    /// A task of a handler. It is cancelled when it is woken.
-    Handler(Py<PyAny>),
+    Handler(Handler),
+}
+
+/// A task of a handler, which is cancelled when its request is.
+struct Handler {
+    task: Py<PyAny>,
+    /// Kept, because dropping a future also unregisters its waker.
+    cancelled: ForkGuard<Pin<Box<dyn std::future::Future<Output = ()> + Send>>>,
+    handle: Arc<WaiterHandle>,
+}
+
+impl Handler {
+    fn is_cancelled(&mut self) -> PyResult<bool> {
+        let waker = Waker::from(Arc::clone(&self.handle));
+        Ok(self.cancelled.get_mut()?.as_mut().poll(&mut Context::from_waker(&waker)).is_ready())
+    }
+
+    fn wait(self) -> PyResult<()> {
+        Arc::clone(&self.handle).register(Waiter::Handler(self))
+    }
 }
 
 #[pymethods]
@@ -119,7 +137,15 @@ impl Waiter {
                     future.call_method1(py, &constants(py)?.set_result, (py.None(),))?;
                 }
             }
-            Self::Handler(task) => drop(task.call_method0(py, "cancel")?),
+            Self::Handler(mut handler) => {
+                // Credit for the next part of a response wakes it, too.
+                if !handler.is_cancelled()? {
+                    return handler.wait();
+                }
+                // The future shares the request, which the task needs alone for its response.
+                drop(handler.cancelled);
+                handler.task.call_method0(py, "cancel")?;
+            }
         }
         Ok(())
     }
@@ -223,14 +249,17 @@ impl EventLoop {
     pub(crate) fn cancel_when(
         &self,
         task: Py<PyAny>,
-        future: impl std::future::Future<Output = ()>,
+        future: impl std::future::Future<Output = ()> + Send + 'static,
     ) -> PyResult<Arc<WaiterHandle>> {
         let handle = self.handle()?;
-        handle.register(Waiter::Handler(task))?;
-        let waker = Waker::from(Arc::clone(&handle));
-        if pin!(future).poll(&mut Context::from_waker(&waker)).is_ready() {
-            waker.wake();
+        let cancelled = ForkGuard::new(Box::pin(future) as _);
+        let mut handler = Handler { task, cancelled, handle: Arc::clone(&handle) };
+        if handler.is_cancelled()? {
+            // The event loop cancels it later, and a future must not be polled after it was ready.
+            handler.cancelled = ForkGuard::new(Box::pin(std::future::ready(())));
+            Arc::clone(&handle).wake();
         }
+        handler.wait()?;
         Ok(handle)
     }
 

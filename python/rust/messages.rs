@@ -300,7 +300,7 @@ impl Messages {
             let accepts_any_format = incoming.request().accepts_any_format();
             let trace = incoming.request().trace().map(|trace| trace.to_string());
             let time_left = incoming.request().time_left(handle.now()).as_secs_f64();
-            let incoming = ForkGuard::new(Mutex::new(Some(incoming)));
+            let incoming = ForkGuard::new(Mutex::new(Some(Arc::new(incoming))));
             let request = Request {
                 event_loop: Arc::clone(&event_loop),
                 incoming,
@@ -599,22 +599,24 @@ pub(crate) struct Request {
     accepts_any_format: bool,
 }
 
-/// `None` after the response.
-type PendingRequest = Mutex<Option<Incoming<Bytes, Bytes, Raw>>>;
+/// `None` after the response. Shared only with the future that waits for its cancellation.
+type PendingRequest = Mutex<Option<Arc<Incoming<Bytes, Bytes, Raw>>>>;
 
 #[pymethods]
 impl Request {
     /// Cancels a task when the caller no longer waits.
     fn cancels(&self, task: Py<PyAny>) -> PyResult<()> {
-        if let Some(incoming) = &*lock(self.incoming.get()?) {
-            *lock(&self.handler) = Some(self.event_loop.cancel_when(task, incoming.cancelled())?);
+        let incoming = lock(self.incoming.get()?).clone();
+        if let Some(incoming) = incoming {
+            let cancelled = async move { incoming.cancelled().await };
+            *lock(&self.handler) = Some(self.event_loop.cancel_when(task, cancelled)?);
         }
         Ok(())
     }
 
     /// Sends one of several responses when the caller has read enough. Returns `False` if it no longer waits.
     fn send(&self, py: Python<'_>, body: PyBackedBytes) -> PyResult<Awaitable> {
-        let answers = lock(self.incoming.get()?).as_ref().map(Incoming::answers);
+        let answers = lock(self.incoming.get()?).as_deref().map(Incoming::answers);
         let body = shared(body);
         self.event_loop.wait(py, async move {
             let Some(mut answers) = answers else { return Ok(false) };
@@ -648,13 +650,15 @@ impl Request {
 
     /// If the caller no longer waits, moves the request to a new object. It takes a slot until that is answered.
     fn take_if_cancelled(&self) -> PyResult<Option<Self>> {
-        let is_cancelled = |incoming: &mut Incoming<_, _, _>| {
+        let is_cancelled = lock(self.incoming.get()?).as_deref().is_some_and(|incoming| {
             pin!(incoming.cancelled()).poll(&mut Context::from_waker(Waker::noop())).is_ready()
-        };
-        let incoming = lock(self.incoming.get()?).take_if(is_cancelled);
-        Ok(incoming.map(|incoming| Self {
+        });
+        if !is_cancelled {
+            return Ok(None);
+        }
+        Ok(self.take()?.map(|incoming| Self {
             event_loop: Arc::clone(&self.event_loop),
-            incoming: ForkGuard::new(Mutex::new(Some(incoming))),
+            incoming: ForkGuard::new(Mutex::new(Some(Arc::new(incoming)))),
             handler: Mutex::default(),
             accepts_any_format: self.accepts_any_format,
         }))
@@ -679,7 +683,7 @@ impl Request {
         if let Some(handler) = lock(&self.handler).take() {
             handler.clear();
         }
-        Ok(lock(self.incoming.get()?).take())
+        Ok(lock(self.incoming.get()?).take().and_then(Arc::into_inner))
     }
 }
 
