@@ -18,11 +18,10 @@ pub(crate) struct RecordQueue {
 impl RecordQueue {
     /// Notes a request that starts or stops a stream.
     pub(crate) fn on_request(&mut self, seq: u64, request: &Request) {
+        let selects_missed = |filter: EventFilter| filter.accepts(&Record::Missed(0));
         match request {
-            Request::Stream(stream) => {
-                if stream.filter.parse().is_ok_and(|filter: EventFilter| filter.accepts(&Record::Missed(0))) {
-                    self.reporting.insert(seq);
-                }
+            Request::Stream(stream) if stream.filter.parse().is_ok_and(selects_missed) => {
+                self.reporting.insert(seq);
             }
             Request::Stop(stop) => drop(self.reporting.remove(&stop.seq)),
             _ => {}
