@@ -202,3 +202,18 @@ async fn a_replaced_handler_ends_when_its_last_queued_request_is_cancelled() {
     drop(queued);
     cluster.timeout(TIMEOUT / 12, replaced).await.expect("its task ends");
 }
+
+#[depth::large_test]
+fn a_member_waits_for_its_peer_although_an_earlier_runtime_of_its_thread_has_given_up() {
+    let [(earlier, _alice), _bob] = tell_a_paused_member();
+    drop(earlier);
+    let [(ours, alice), (theirs, _bob)] = tell_a_paused_member();
+    thread::scope(|scope| {
+        scope.spawn(|| {
+            thread::park_timeout(Duration::from_millis(100));
+            theirs.block_on(alice.closed());
+        });
+        drop(ours);
+    });
+    assert_eq!(alice.with(|talk, _| talk.undelivered()), None);
+}

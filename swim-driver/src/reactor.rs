@@ -118,7 +118,8 @@ impl<R: Reactor> Runtime for TasksOnly<R> {
 /// Drives a machine in a task of the current runtime. The handles of the machine use the same runtime.
 pub fn drive<R: Reactor, M: Machine<Event: Send> + Send + 'static>(mut driving: Driving<M>) {
     driving.run_on(R::current());
-    driving.drivers_in_runtime = R::current().runtime_id().map(count_driver);
+    driving.runtime_id = R::current().runtime_id();
+    driving.drivers_in_runtime = driving.runtime_id.map(count_driver);
     let alarm = Alarm::<R>::new(driving.clock());
     R::current().start(run(driving, alarm));
 }

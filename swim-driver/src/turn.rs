@@ -66,6 +66,7 @@ pub(crate) fn start_on<M: Machine>(
             has_own_thread: false,
             farewell: options.farewell,
             deliver: None,
+            runtime_id: None,
             drivers_in_runtime: None,
         },
     )
@@ -81,6 +82,8 @@ pub struct Driving<M: Machine> {
     pub(crate) farewell: Option<fn(&mut M, Instant)>,
     /// Precedes that: makes the machine leave once its messages have arrived.
     pub(crate) deliver: Option<fn(&mut M, Instant)>,
+    /// See [`Reactor::runtime_id`](crate::Reactor::runtime_id).
+    pub(crate) runtime_id: Option<u64>,
     /// Number of drivers in its runtime, including this one and those that the end of the runtime has dropped; `None` if unknown.
     pub(crate) drivers_in_runtime: Option<Arc<AtomicUsize>>,
 }
@@ -182,7 +185,7 @@ impl<M: Machine> Driving<M> {
             (false, true) => FIRST_INPUT_MAX,
             (false, false) => SILENCE_MAX,
         };
-        let mut silence = Silence::resume(monotonic());
+        let mut silence = Silence::resume(self.runtime_id, monotonic());
         let mut first_inputs = None;
         while let Some(mut turn) = self.turn(Waker::noop()) {
             turn.poll_sources();
@@ -212,7 +215,7 @@ impl<M: Machine> Driving<M> {
             return;
         }
         let started = monotonic();
-        let mut silence = Silence::resume(started);
+        let mut silence = Silence::resume(self.runtime_id, started);
         let mut received = None;
         while let Some(mut turn) = self.turn(Waker::noop()) {
             turn.poll_sources();
@@ -250,16 +253,20 @@ impl<M: Machine> Driving<M> {
 /// Time without a datagram from other members, while one leaves without a runtime.
 #[derive(Clone, Copy)]
 struct Silence {
+    runtime_id: Option<u64>,
     since: StdInstant,
     until: StdInstant,
 }
 
 impl Silence {
-    /// Continues the silence of the member that has just left on this thread, or starts a new one.
-    fn resume(now: StdInstant) -> Self {
+    /// Continues the silence of the member that has just left on this thread, or starts a new one. A later runtime does not
+    /// inherit it: its members would give up before any peer could respond.
+    fn resume(runtime_id: Option<u64>, now: StdInstant) -> Self {
         match SILENCE.take() {
-            Some(previous) if now - previous.until < LEAVE_MAX => previous,
-            _ => Self { since: now, until: now },
+            Some(previous) if previous.runtime_id == runtime_id && now - previous.until < LEAVE_MAX => {
+                previous
+            }
+            _ => Self { runtime_id, since: now, until: now },
         }
     }
 }
