@@ -96,7 +96,8 @@ pub type Builder = swim_driver::Builder<(Handle<Talk>, Events<Talk>)>;
 /// Configures a member that exchanges messages, in the same way as [`crate::member`]. Its handle also has the functions
 /// for messages. When the last handle is dropped, the member completes the requests in progress, for up to 1 s,
 /// delivers its messages, and then leaves. The drop blocks until the messages have arrived, for up to 8 s. It does not wait
-/// for any handler if its thread still has a [`Requests`] iterator, or a request to answer.
+/// for any handler if its thread still has a [`Requests`] iterator, or has taken a request that is not yet answered. So a
+/// thread that passes requests to workers has to join them, or call [`leave`](Handle::leave).
 ///
 /// An [`OwnStore`], [`Locks`] and a [`Lease`] count as handles.
 pub fn member(cluster: &str, name: &str, keys: impl Into<Keyring>) -> Builder {
@@ -548,7 +549,9 @@ impl<A, F: Format<A>> ResponseSender<A, F> {
 
 /// # Key-values
 impl Handle<Talk> {
-    /// Starts to publish key-values of up to 1 MiB, and to copy those of the other members that do.
+    /// Opens the store: this member can then publish values of up to 1 MiB, and copies those of other members with a store.
+    ///
+    /// If the store is already open, `config` is ignored. [`Talk::configure_store`] changes the limits then.
     ///
     /// ```
     /// use adapter_std::Key;
@@ -577,8 +580,8 @@ impl Handle<Talk> {
         self.inner().store(config)
     }
 
-    /// Starts like [`store`](Self::store), with values that replace those from before a restart. Others never see this
-    /// member without them.
+    /// Like [`store`](Self::store), with initial values. After a restart, other members see them replace the earlier values in
+    /// one step, without an empty store in between.
     ///
     /// # Errors
     ///
