@@ -80,12 +80,9 @@ impl Item for SerfEvent {
     }
 }
 
-/// Maximum number of reports that wait to be converted. A join brings one for each tag of each member, all at once.
-const REPORTS_MAX: usize = 8_192;
-
 /// Starts converting the reports of a feed, until that ends.
 pub(crate) fn start(feed: &Feed, clock: Clock) -> Hub<SerfEvent> {
-    let (events, reports) = (Hub::default(), feed.subscribe_with_room(REPORTS_MAX));
+    let (events, reports) = (Hub::default(), feed.subscribe());
     let publisher = events.clone();
     tasks::spawn(async move { convert(&publisher, &reports, clock).await }).detach();
     events

@@ -200,7 +200,7 @@ impl Messages {
                 }
                 _ => {}
             }
-            // The readers share this thread, and their queues have room for a few hundred reports.
+            // The readers share this thread, and their queues are bounded.
             yield_now().await;
         }
     }

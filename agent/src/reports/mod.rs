@@ -18,7 +18,8 @@ use crate::sync::{Hub, Item, Latest, Mutex, Queue};
 use crate::trouble::{Trouble, Troubles};
 
 /// Maximum number of reports that wait for a reader. A slow reader loses the oldest ones, and learns their number.
-const QUEUE_MAX: usize = 512;
+/// A join brings one for each tag of each member, all at once.
+const QUEUE_MAX: usize = 8_192;
 /// Number of log lines that are kept for new readers of the log.
 const LOG_MAX: usize = 512;
 
@@ -74,12 +75,7 @@ impl Item for Report {}
 impl Feed {
     /// Returns all reports from now on, except lines of the log.
     pub(crate) fn subscribe(&self) -> Arc<Queue<Report>> {
-        self.subscribe_with_room(QUEUE_MAX)
-    }
-
-    /// Like [`subscribe`](Self::subscribe), with another maximum of waiting reports.
-    pub(crate) fn subscribe_with_room(&self, waiting_max: usize) -> Arc<Queue<Report>> {
-        self.hub.subscribe(waiting_max, Some(Loss::Internal), |report| !matches!(report, Report::Log(_)))
+        self.hub.subscribe(QUEUE_MAX, Some(Loss::Internal), |report| !matches!(report, Report::Log(_)))
     }
 
     /// Returns the last lines of the log from this level on, and then new ones.
@@ -87,7 +83,7 @@ impl Feed {
         let log = self.log.lock();
         let is_wanted = move |report: &Report| matches!(report, Report::Log(line) if line.level >= least);
         // A warning about lost lines would be another line for this reader.
-        let lines = self.hub.subscribe(LOG_MAX + QUEUE_MAX, None, is_wanted);
+        let lines = self.hub.subscribe(2 * LOG_MAX, None, is_wanted);
         log.all.iter().for_each(|line| lines.push(line));
         lines
     }
@@ -166,6 +162,18 @@ mod tests {
 
     use super::*;
     use crate::sync::Received;
+
+    #[test]
+    fn each_reader_has_room_for_the_tags_of_a_hundred_members() {
+        let feed = Feed::default();
+        let reports = feed.subscribe();
+        let member = swim_core::Name::new("alice").expect("a name");
+        for _ in 0..100 * 40 {
+            let fact = Fact::Updated { member: member.clone(), key: "role".into(), value: None };
+            feed.publish(Report::Membership(Membership { fact, member: None }));
+        }
+        assert_eq!(reports.with_waiting(|waiting| waiting.len()), 100 * 40);
+    }
 
     #[test]
     fn a_new_reader_of_the_log_gets_the_last_lines_of_its_level() {
