@@ -302,7 +302,9 @@ impl Store {
 
     /// Returns the number of the last change, whatever its age, if each member that was asked is known to lack it.
     pub(crate) fn write_without_copy(&self, cx: &Context) -> Option<u64> {
-        if self.handoff.are_all_behind() { Some(self.own_version(cx).number) } else { None }
+        let own = self.copies.get(cx.id)?;
+        // An empty store has nothing to lose.
+        if own.len() > 0 && self.handoff.are_all_behind() { Some(own.version.number) } else { None }
     }
 
     /// Sets the change that the other members are asked for, until they have confirmed it. Returns whether it is another.

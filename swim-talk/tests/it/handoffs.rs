@@ -132,6 +132,16 @@ fn a_leave_fails_if_its_time_ends_before_any_holder_has_an_old_write() {
 }
 
 #[test]
+fn a_store_that_has_long_been_empty_does_not_fail_a_leave() {
+    let (mut cluster, nodes, runs) = with_stores(25, 2);
+    write(&mut cluster, nodes[0], StoreWrite::new().set_for(ms(1_000), "task", "running"));
+    run(&mut cluster, ms(70_000));
+    cluster.restart(nodes[1], |seed, now| member(1, 2, false, &runs, seed, now));
+    run(&mut cluster, ms(200));
+    assert_eq!(leave(&mut cluster, nodes[0], Some(ms(1_000))).1, None);
+}
+
+#[test]
 fn an_old_write_does_not_delay_a_leave_while_any_holder_has_it() {
     // The owner asks two holders first, which are the restarted ones in one of these cases.
     for restarted in [[1, 2], [1, 3], [2, 3]] {
