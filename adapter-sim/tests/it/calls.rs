@@ -551,19 +551,37 @@ fn a_dropped_call_to_one_member_that_still_waits_for_a_server_never_runs() {
 
 #[test]
 fn a_dropped_call_that_runs_to_its_end_is_not_repeated_after_a_crash() {
+    for to in [|| Dest::Any, || Dest::All] {
+        let mut cluster = Cluster::new(1);
+        let jobs = Jobs::spawn(&mut cluster, 1, secs(2));
+        let server = cluster.nodes().next().unwrap();
+        cluster.spawn("caller", move |cluster| async move {
+            cluster.sleep(secs(3)).await;
+            let options = CallOptions::keep_trying(secs(30)).run_to_end();
+            drop(cluster.ask_with(to(), &WORK, &String::new(), options));
+            pending().await
+        });
+        cluster.run_for(secs(4));
+        cluster.restart(server);
+        cluster.run_for(secs(20));
+        assert_eq!(jobs.counts(), (1, 0));
+    }
+}
+
+#[test]
+fn dropped_calls_that_run_to_their_end_leave_room_for_other_calls() {
     let mut cluster = Cluster::new(1);
-    let jobs = Jobs::spawn(&mut cluster, 1, secs(2));
-    let server = cluster.nodes().next().unwrap();
-    cluster.spawn("caller", |cluster| async move {
-        cluster.sleep(secs(3)).await;
-        let options = CallOptions::keep_trying(secs(30)).run_to_end();
-        drop(cluster.ask_with(Dest::Any, &WORK, &String::new(), options));
+    let is_answered = kept::<Cell<bool>>();
+    cluster.spawn("alice", move |cluster| async move {
+        cluster.serve(&ROWS, 1, |rows, _| async move { Ok(rows) })?;
+        for _ in 0..65_536 {
+            drop(cluster.ask_with(Dest::All, &WORK, &String::new(), CallOptions::new().run_to_end()));
+        }
+        is_answered.set(cluster.ask(Dest::Any, &ROWS, &1).await.is_ok());
         pending().await
     });
-    cluster.run_for(secs(4));
-    cluster.restart(server);
-    cluster.run_for(secs(20));
-    assert_eq!(jobs.counts(), (1, 0));
+    cluster.run_for(millis(1));
+    assert!(is_answered.get());
 }
 
 #[test]

@@ -155,12 +155,14 @@ impl Calls {
     }
 
     pub(crate) fn cancel(&mut self, cx: &mut Context, id: u64) {
-        if let Some(call) = self.table.get_mut(id) {
-            if call.outlives_cancellation() {
-                // No handler starts twice for a result that nobody reads.
-                call.options.is_idempotent = false;
-                // An unread stream times out, which is no fault of its member.
-                call.options.ignores_failures |= call.options.in_parts;
+        if let Some(call) = self.table.get(id) {
+            if call.outlives_cancellation() && self.table.has_room_for_cancelled() {
+                if let Some(call) = self.table.get_mut(id) {
+                    // No handler starts twice for a result that nobody reads.
+                    call.options.is_idempotent = false;
+                    // An unread stream times out, which is no fault of its member.
+                    call.options.ignores_failures |= call.options.in_parts;
+                }
                 return self.table.detach(id);
             }
             let topic = call.topic.raw();

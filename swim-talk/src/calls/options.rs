@@ -141,8 +141,10 @@ impl CallOptions {
     }
 
     /// Lets handlers continue until the timeout when the call is cancelled, for instance if the caller needs only the first
-    /// responses, but all members should do the work. Its responses and errors are then dropped without a report. A call to many
-    /// members still sends its remaining requests. A call to one member drops its request if that has not been sent yet.
+    /// responses, but all members should do the work. Its responses and errors are then dropped without a report.
+    ///
+    /// A cancelled call to many members still sends its remaining requests, unless over 32 768 calls are open. A cancelled call
+    /// to one member does not, so its request is lost if it still waits at the caller, or if the member rejects it.
     ///
     /// Requests that a member has accepted also run if this member leaves or fails, except on releases before 0.10. Other
     /// requests are lost then, and a flush does not wait for their acceptance.

@@ -213,6 +213,11 @@ impl CallTable {
         self.all.len() < CALLS_MAX
     }
 
+    /// Returns whether a cancelled call may stay. Behind a slow member, such calls would otherwise leave no room for any other.
+    pub(super) fn has_room_for_cancelled(&self) -> bool {
+        self.all.len() <= CALLS_MAX / 2
+    }
+
     /// Returns a call that has not ended.
     pub(super) fn get(&self, id: u64) -> Option<&Call> {
         self.get_any(id).filter(|call| !call.state.has_ended())
