@@ -197,7 +197,9 @@ impl Context {
         let is_candidate = |member| member != to && Some(member) != last;
         let random = self.node.random();
         let peer = self.links.random_peer(random, |peer| is_candidate(peer) && self.is_forwarder(peer));
-        let relay = peer.or_else(|| self.random_forwarder(random, is_candidate))?;
+        // With three members, an expired relay is the only one.
+        let expired = last.filter(|&last| last != failed && self.is_forwarder(last));
+        let relay = peer.or_else(|| self.random_forwarder(random, is_candidate)).or(expired)?;
         if self.relays.len() >= RELAYS_MAX {
             self.relays.clear();
         }

@@ -66,6 +66,18 @@ fn messages_and_calls_keep_the_relay_that_either_has_found() {
     }
 }
 
+#[test]
+fn the_only_relay_is_chosen_again_after_it_has_expired() {
+    let (mut cluster, nodes, _) = cluster(1, 3);
+    subscribe(&mut cluster, &nodes[1..2], WhenFull::DropOldest);
+    block(&mut cluster, &nodes[..1], &nodes[1..2]);
+    cluster.ask(nodes[0], Dest::One(id(1)), ECHO, "call", CallOptions::new());
+    run(&mut cluster, ms(70_000));
+    cluster.tell(nodes[0], Dest::One(id(1)), TOPIC, Bytes::new()).unwrap();
+    run(&mut cluster, ms(10_000));
+    assert_eq!(account(cluster.app(nodes[1])), (1, 0));
+}
+
 /// The publisher dials the subscriber again and again, for its broadcasts and to end the relay.
 #[test]
 fn a_failed_dial_does_not_open_the_window_of_a_subscriber_behind_a_relay() {
