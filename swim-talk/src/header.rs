@@ -511,6 +511,15 @@ impl Payload {
         }
     }
 
+    /// Returns whether this is the last hop of a message without a sequence number that a forwarder has left to a relay. Later
+    /// ones can overtake it once the forwarder reaches the receiver, which could not detect that.
+    pub(crate) fn is_passed_on_unnumbered(&self) -> bool {
+        // The hop of the forwarder itself is the second.
+        matches!(self.header, Header::Forward { hops: 3.., to: 0, .. })
+            && self.cargo == Cargo::Foreign
+            && matches!(self.inner_header(), Some(Header::Tell { number, .. }) if number == SeqNo::default())
+    }
+
     /// Returns the number of the call if this is a request, also if it is a forwarded one.
     pub(crate) fn request(&self) -> Option<u32> {
         match self.header {

@@ -12,7 +12,7 @@ use super::send::{Announce, Command, WriteState};
 use super::state::{DELIVERED_AFTER, Ending, Input, LinkState, Loss, Path};
 use super::transport::{Transport, Wire};
 use super::{Link, LinkContext, LinkDeadline, LinkEvent, Links};
-use crate::header::LinkId;
+use crate::header::{Cargo, LinkId};
 use crate::stats::count;
 
 /// Times at which a frame is written again, to test whether the peer still has a link. If it has not, the first write
@@ -266,7 +266,9 @@ impl<T: Transport> Links<T> {
         }
         // Also if the link of those calls has broken before. Earlier releases number the calls of each run from 1.
         for lane in Lane::ALL {
-            self.lanes.drop_replies_before((member, lane), epoch);
+            let lost = self.lanes.drop_outdated((member, lane), epoch);
+            cx.stats.messages_lost = cx.stats.messages_lost.saturating_add(lost);
+            self.lose(member, Tally::of(Cargo::Foreign, lost));
         }
     }
 

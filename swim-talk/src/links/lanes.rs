@@ -256,13 +256,16 @@ impl Lanes {
         self.update(key, Queue::drop_partials).unwrap_or_default()
     }
 
-    /// Removes the replies that were queued for a member before it restarted in this epoch.
-    pub(super) fn drop_replies_before(&mut self, key: LaneKey, epoch: Epoch) {
-        let Some(lane) = self.all.get_mut(&key) else { return };
-        if lane.epoch.is_some_and(|before| before < epoch) {
-            lane.epoch = Some(epoch);
-            self.take_where(key, |payload| payload.reply().is_some());
+    /// Removes the replies and [passed-on messages](Payload::is_passed_on_unnumbered) that were queued for a member before it
+    /// restarted in this epoch. Returns the number of those messages.
+    pub(super) fn drop_outdated(&mut self, key: LaneKey, epoch: Epoch) -> u64 {
+        let Some(lane) = self.all.get_mut(&key) else { return 0 };
+        if lane.epoch.is_none_or(|before| before >= epoch) {
+            return 0;
         }
+        lane.epoch = Some(epoch);
+        self.take_where(key, |payload| payload.reply().is_some());
+        self.take_where(key, Payload::is_passed_on_unnumbered).len() as u64
     }
 
     /// Sends the partly sent messages from their start again: the next link does not have their parts.

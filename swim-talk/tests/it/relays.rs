@@ -4,7 +4,7 @@ use sim::fault::{Firewall, Paths};
 use sim::{Cluster, NodeId};
 use swim_talk::{Bytes, CallOptions, Delivery, Dest, SubscribeOptions, TopicId, WhenFull};
 
-use crate::app::{App, Apps as _, ECHO, cluster, forwarding, id, ms, run};
+use crate::app::{App, Apps as _, ECHO, cluster, forwarding, id, member, ms, run};
 use crate::lifetime::flush;
 
 const TOPIC: TopicId = TopicId::new("test/relays", "raw");
@@ -210,6 +210,28 @@ fn a_forwarded_message_arrives_although_a_forwarder_cannot_connect() {
             assert_eq!(account(cluster.app(node)), (21, 0), "at the sender: {is_at_sender}");
         }
     }
+}
+
+/// The relay still waits to dial again when the forwarder reaches the new process.
+#[test]
+fn messages_that_were_passed_on_do_not_follow_later_ones_after_a_restart() {
+    let (mut cluster, nodes, runs) = forwarding(1, 8, 4);
+    subscribe(&mut cluster, &nodes[1..], WhenFull::DropOldest);
+    let send = |cluster: &mut Cluster<App>, numbers: std::ops::Range<u8>| {
+        for number in numbers {
+            cluster.tell(nodes[0], Dest::matching(&|_| true), TOPIC, vec![number].into()).unwrap();
+            run(cluster, ms(50));
+        }
+    };
+    send(&mut cluster, 0..20);
+    assert_eq!(cluster.app(nodes[2]).talk.stats().messages_forwarded, 0, "it is behind a forwarder");
+    cluster.crash(nodes[2]);
+    send(&mut cluster, 20..36);
+    cluster.restart(nodes[2], |seed, now| member(2, 2, true, &runs, seed, now));
+    cluster.open(nodes[2], &[TOPIC], SubscribeOptions::new());
+    send(&mut cluster, 36..80);
+    let bodies = cluster.app(nodes[2]).bodies();
+    assert!(bodies.len() >= 40 && bodies.is_sorted(), "{bodies:?}");
 }
 
 #[test]
