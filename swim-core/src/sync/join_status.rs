@@ -157,8 +157,9 @@ impl Sync {
         match seeds {
             SeedList::Pending => {
                 self.first_join.has_seeds = true;
-                self.first_join.is_resolving = true;
+                // Before the lookups count, which would undo a join that is complete.
                 self.wait_for_join(cx, now);
+                self.first_join.is_resolving = true;
             }
             SeedList::WithSelf => self.first_join.is_seed = true,
             SeedList::OnlySelf => {
