@@ -8,7 +8,7 @@ use std::{fmt, io};
 
 use swim_core::{
     Addr, BanOutcome, ClusterId, Config, Instant, Keyring, Local, Machine, Membership, Name, Node,
-    RegisterError, ZONE, is_reserved, read_zone,
+    RegisterError, SeedList, ZONE, is_reserved, read_zone,
 };
 #[cfg(feature = "talk")]
 use swim_talk::{Talk, TalkConfig};
@@ -238,6 +238,10 @@ impl<S> Builder<S> {
         node.watch_exits();
         node.report_loss();
         node.join(Instant::ZERO, &discovery.addrs);
+        // Joins may be waiting at the listener, and are answered before the lookups start.
+        if !discovery.names.is_empty() && bound.as_ip().is_some() {
+            node.describe_seeds(Instant::ZERO, SeedList::Pending);
+        }
 
         let launch = Launch {
             binding,

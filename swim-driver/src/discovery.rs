@@ -13,7 +13,7 @@ use std::sync::mpsc::{self, Receiver, Sender};
 use std::time::Duration;
 use std::{io, mem, thread};
 
-use swim_core::{Addr, Membership, SeedList};
+use swim_core::{Addr, JoinStatus, Membership, SeedList};
 use tracing::{debug, info, warn};
 
 use crate::handle::Handle;
@@ -284,6 +284,15 @@ impl<T: Resolve> Discovery<T> {
             }
         }
         joined.retain(|addr| others.contains(addr));
+        // If all seeds have found this node first, only a response of one of them ends its wait for the join.
+        let has_no_attempt = joined.is_empty() && self.addrs.iter().all(|addr| shared.is_own(addr));
+        if has_no_attempt && failed.is_empty() && !others.is_empty() {
+            shared.while_running(|member, now| {
+                if matches!(member.node().join_status(), JoinStatus::Joining { .. }) {
+                    member.join(now, &Vec::from_iter(others.iter().cloned()));
+                }
+            });
+        }
         (!others.is_empty(), failed)
     }
 }
