@@ -18,6 +18,7 @@ use std::time::Duration;
 use adapter_std::Sockets;
 use clap::Args;
 use smol::net::TcpListener;
+use swim_core::{Instant, SeedList};
 use swim_driver::Events;
 use swim_driver::internal::{StateFile, follow_selector};
 use swim_talk::Talk;
@@ -146,12 +147,19 @@ pub(crate) fn run_with<B>(
 }
 
 /// Starts the node, and lets it follow the address of its host.
-fn spawn(settings: &Settings, node: Talk, sockets: Sockets) -> Result<(Handle, Events<Talk>), Problem> {
+fn spawn(settings: &Settings, mut node: Talk, sockets: Sockets) -> Result<(Handle, Events<Talk>), Problem> {
+    // The node answers joins and commands before the discovery starts, and must not pass for the first member meanwhile.
+    let (seeds, own) = (seeds(settings, 0), node.node().local().addr());
+    let has_lookups = !seeds.names.is_empty() || settings.discover_command.is_some();
+    let has_other_addrs = seeds.addrs.iter().any(|addr| addr.clone().canonical() != own);
+    if has_other_addrs || has_lookups && sockets.local_addr().as_ip().is_some() {
+        node.describe_seeds(Instant::ZERO, SeedList::Pending);
+    }
     let started = settings.adapter.spawn(node, sockets);
     let (handle, events) =
         started.map_err(|error| Problem::failed(format!("cannot start the node: {error}")))?;
     if settings.advertise.is_none() {
-        handle.follow_address(&seeds(settings, 0).addrs).map_err(|error| thread_error(&error))?;
+        handle.follow_address(&seeds.addrs).map_err(|error| thread_error(&error))?;
     }
     if let Some(selector) = settings.selector() {
         follow_selector(&handle, selector).map_err(|error| thread_error(&error))?;
