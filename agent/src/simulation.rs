@@ -247,7 +247,7 @@ fn crashes_and_cuts_raise_an_alarm_accuse_no_healthy_host_and_end_with_their_rep
             assert!(is_true, "{story}: n{host} reports {trouble:?}");
         };
         hosts.run(FIRST_PROBES, |host, trouble| {
-            // See docs/known-issues.md: members that it has not probed yet count as reached.
+            // Best effort, by docs/members.md: members that it has not probed yet count as reached.
             let is_on_smaller_side = is_cut && has_majority && hit.contains(&host);
             if is_on_smaller_side && trouble.kind == TroubleKind::Failed && !is_hit(&trouble.member) {
                 excused.insert(seed);
@@ -455,7 +455,7 @@ fn killed_processes_are_named_with_their_cause_however_many_they_are() {
         killed.iter().for_each(|host| hosts.end(*host, true));
         let mut reported = BTreeSet::new();
         hosts.run(DETECTION, |host, trouble| _ = reported.insert((host, trouble.clone())));
-        // See docs/known-issues.md: with one live neighbour and no hint, a node sees too few exits to check all members.
+        // Best effort, by docs/members.md: with one live neighbour and no hint, a node sees too few exits to check all members.
         let has_missed_exits = |host: usize| {
             let exits = hosts.node(host).map(|node| node.departed().filter(Member::has_exited).count());
             killed.len() > 3 && exits == Some(3)

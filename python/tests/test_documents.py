@@ -32,7 +32,7 @@ async def test_the_program_of_the_tutorial_finds_a_member_in_rust(key, rust_memb
             ('"orders"', '"tests"'),
             ("cluster.key", str(key)),
             ("bind=7947", "bind=0"),
-            ("10.0.0.1:7946", alice.address),
+            ("127.0.0.1:7002", alice.address),
             ("])\n", "], flush=True)\n"),
         ):
             assert there in program

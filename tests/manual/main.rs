@@ -190,16 +190,40 @@ mod readme_member {
     }
 }
 
-mod tutorial_call {
-    example!("tutorial/call");
+mod reference_members {
+    example!("members/list");
 
-    /// It serves its own call, so it ends before its join.
     #[test]
-    fn it_prints_the_sum_and_the_others_see_no_failure() {
-        crate::cluster::run("orders", main, |cluster| {
-            assert!(!cluster.history("alice").contains(&"failed".into()));
-            assert_eq!(cluster.example.output(), "3\n");
-        });
+    fn it_prints_what_its_page_shows() {
+        crate::guide::prints(main, output!("members/list"));
+    }
+}
+
+mod tutorial_join {
+    example!("tutorial/join");
+
+    fn write_key() -> Key {
+        std::fs::write("cluster.key", crate::cluster::KEY).expect("a disk");
+        crate::cluster::key()
+    }
+
+    fn beside_its_seed() -> Result<(), Error> {
+        let _seed = adapter_std::member("orders", "bob", write_key()).bind("127.0.0.1:7002").spawn()?;
+        main()
+    }
+
+    #[test]
+    fn it_lists_its_seed() {
+        crate::guide::prints(beside_its_seed, output!("tutorial/join"));
+    }
+
+    #[test]
+    fn it_fails_without_its_seed() {
+        let alone = || {
+            write_key();
+            println!("{}", main().is_err());
+        };
+        crate::guide::prints(alone, "true\n");
     }
 }
 

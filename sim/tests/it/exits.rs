@@ -91,7 +91,7 @@ fn survivors_name_each_killed_process_also_if_its_watchers_have_ended_with_it() 
         nodes.until_agreed(SECOND * 30).expect(&story);
         for &survivor in survivors {
             let node = nodes.machines().get(survivor).unwrap();
-            // See docs/known-issues.md. With one live neighbour and no hint, a node sees too few exits to check all members.
+            // Best effort, by docs/members.md. With one live neighbour and no hint, a node sees too few exits to check all members.
             // And if a process ends during its check, the refusal can overtake its last datagram.
             let exits = node.departed().filter(Member::has_exited).count();
             if (survivors.len() > 1 && exits == 3) || (!gap.is_zero() && exits + 1 == killed.len()) {
