@@ -147,11 +147,23 @@ fn connect(client: &ClientArgs, names: &[String]) -> Result<Connection, Problem>
     let mut node = client.connect()?;
     if !names.is_empty() {
         let members = members::list(&mut node, &MembersFiltered::default())?;
-        if let Some(unknown) = names.iter().find(|&name| members.iter().all(|member| member.name != *name)) {
-            return Err(Problem::failed(unknown_member(unknown)));
+        for name in names.iter().filter(|&name| members.iter().all(|member| member.name != *name)) {
+            // A node does not list a member that left before its start, but it can have that member's values.
+            if !has_values(&mut node, name)? {
+                return Err(Problem::failed(unknown_member(name)));
+            }
         }
     }
     Ok(node)
+}
+
+fn has_values(node: &mut Connection, member: &String) -> Result<bool, Problem> {
+    query(node, KEYS, "", std::slice::from_ref(member))?;
+    let mut has_values = false;
+    while next_response(node)?.is_some() {
+        has_values = true;
+    }
+    Ok(has_values)
 }
 
 fn query(node: &mut Connection, name: &str, key: &str, members: &[String]) -> Result<(), Problem> {

@@ -3,7 +3,7 @@
 use adapter_std::Keyring;
 use adapter_std::talk::{StoreConfig, StoreWrite, Talk, member};
 
-use crate::process::{Swim, eventually};
+use crate::process::{Swim, TIMEOUT, eventually};
 
 type Program = adapter_std::Handle<Talk>;
 
@@ -99,4 +99,19 @@ fn watched_key_values_are_objects_that_report_a_replacement() {
         drop(bob);
         alice.wait_for_next("left", "bob");
     }
+}
+
+#[test]
+fn a_node_reads_the_values_of_a_member_that_left_before_its_start() {
+    let mut alice = Swim::node("alice", "--plain");
+    let job = program("job", &mut alice);
+    job.store_with(StoreConfig::new(), StoreWrite::new().set("result", "42")).expect("room");
+    assert!(eventually(|| !alice.output("store list").is_empty()));
+    assert!(job.leave(TIMEOUT));
+    alice.wait_for_member("left", "job");
+
+    let mut bob = Swim::node("bob", &format!("--plain --join {}", alice.addr()));
+    bob.wait_for_member("joined", "alice");
+    assert!(eventually(|| !bob.output("store list").is_empty()));
+    assert_eq!(bob.output("store get job result"), "42");
 }
