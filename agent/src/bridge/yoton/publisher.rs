@@ -5,6 +5,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use smol::future::yield_now;
 use swim_talk::{Bytes, Raw, SendError, Topic};
 
 use crate::adapter::Handle;
@@ -65,6 +66,8 @@ impl Publisher {
             if self.ours.publish(&self.topic, &body).await.is_err() {
                 Loss::Internal.add(1);
             }
+            // The bridge subscribes to this topic, too, and a task of this thread has to empty that inbox.
+            yield_now().await;
             let mut queue = self.queue.lock();
             queue.bodies.pop_front();
             queue.bytes -= body.len() + OVERHEAD;
@@ -76,7 +79,8 @@ impl Publisher {
 
 #[cfg(test)]
 mod tests {
-    use smol::future::block_on;
+    use smol::future::{block_on, zip};
+    use swim_core::Keyring;
     use swim_talk::{SubscribeOptions, WhenFull};
 
     use super::*;
@@ -99,5 +103,23 @@ mod tests {
             assert_eq!(message.topic_name.as_deref(), Some("yoton/chat.bin"));
             assert_eq!(message.value.ok().map(|body| body[0]), Some(number));
         }
+    }
+
+    #[test]
+    fn a_long_queue_does_not_overflow_the_inbox_of_the_bridge() {
+        // A node in its own thread, which is the default.
+        let node = adapter_std::talk::member_for_tasks("tests", "bridge", Keyring::plain());
+        let (ours, _) = node.bind("127.0.0.1:0").spawn().expect("a member");
+        let publisher = Publisher::new(&ours, "yoton/chat.bin");
+        let mut own = ours.subscribe(&[&publisher.topic], SubscribeOptions::new()).expect("a subscription");
+        let body = Bytes::from(vec![0; 100_000]);
+        *publisher.queue.lock() =
+            Queue { bodies: vec![body.clone(); 400].into(), bytes: 400 * (body.len() + OVERHEAD) };
+        let read = async {
+            for _ in 0..400 {
+                assert_eq!(own.receive().await.expect("a message").value.err(), None);
+            }
+        };
+        block_on(soon(zip(publisher.drain(body), read)));
     }
 }
