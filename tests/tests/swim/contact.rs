@@ -48,6 +48,7 @@ fn expect_targets(node: &mut Swim, expected: &[&str]) {
 /// Compares the answers of a node with the column of a state in the reference.
 fn expect_answers(node: &mut Swim, state: &str) {
     let page = include_str!("../../../docs/operations.md");
+    let page = &page[page.find("| answer").expect("the table")..];
     let cells = |start: &str| -> Vec<&str> {
         page.lines().find(|line| line.starts_with(start)).expect(start).split('|').map(str::trim).collect()
     };
