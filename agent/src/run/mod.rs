@@ -347,3 +347,49 @@ impl<B> Drop for Running<B> {
         self.shutdown();
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::net::{Ipv4Addr, SocketAddr};
+
+    use adapter_std::epoch_now;
+    use swim_core::{ClusterId, Config, Keyring, Local, Name, Node};
+
+    use super::*;
+    use crate::endpoint::parse_peer;
+
+    fn bind() -> Sockets {
+        Sockets::bind(SocketAddr::from((Ipv4Addr::LOCALHOST, 0))).expect("a free port")
+    }
+
+    fn node_at(sockets: &Sockets) -> Node {
+        let (name, addr) = (Name::new("alice").expect("a name"), sockets.local_addr().clone());
+        let local = Local::new(ClusterId::from_name("seeds"), name, addr, epoch_now());
+        Node::new(Config::lan(), local, Keyring::plain(), [1; 32], Instant::ZERO).expect("a node")
+    }
+
+    fn settings(peers: &[&str], command: Option<&str>) -> Settings {
+        let peers = peers.iter().map(|peer| parse_peer(peer).expect("a peer")).collect();
+        Settings { peers, discover_command: command.map(Into::into), ..Settings::default() }
+    }
+
+    #[test]
+    fn a_node_with_other_seeds_awaits_them_before_its_discovery_starts() {
+        let seed = bind();
+        let other = seed.local_addr().to_string();
+        for (peers, command, awaits_seeds) in [
+            (&[][..], None, false),
+            (&["own"], None, false),
+            (&["own", &other], None, true),
+            (&["seed.invalid:7946"], None, true),
+            (&["own"], Some("echo"), true),
+        ] {
+            let sockets = bind();
+            let own = sockets.local_addr().to_string();
+            let addrs: Vec<_> = peers.iter().map(|&peer| if peer == "own" { &*own } else { peer }).collect();
+            let node = Talk::without_messages(node_at(&sockets));
+            let (handle, _events) = spawn(&settings(&addrs, command), node, sockets).expect("it starts");
+            assert_eq!(handle.with_node(Node::is_resolving_seeds), awaits_seeds, "{peers:?}, {command:?}");
+        }
+    }
+}
