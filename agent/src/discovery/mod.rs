@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use serde_json::json;
-use swim_core::Addr;
+use swim_core::{Addr, SeedList};
 use swim_driver::internal::{Discovery, LookupResult, Resolve, Round};
 
 use self::command::SeedCommand;
@@ -132,7 +132,14 @@ pub(crate) fn discover(
             output.queue(line, || json::object(json!({"event": "not_joined", "reason": reason})));
         }
         tracing::info!(addrs = ?seeds.addrs, "joining");
-        handle.join(&seeds.addrs);
+        let has_lookups = !seeds.names.is_empty() && handle.local_addr().as_ip().is_some();
+        handle.with(|talk, now| {
+            talk.join(now, &seeds.addrs);
+            // That call has ended the wait for lookups, so the node must not run in between.
+            if has_lookups {
+                talk.describe_seeds(now, SeedList::Pending);
+            }
+        });
     }
     let (output, expected, troubles) = (output.clone(), expected.clone(), troubles.clone());
     let report = move |Round { mut failures, expects_others, is_alone, pause }| {

@@ -351,9 +351,10 @@ impl<B> Drop for Running<B> {
 #[cfg(test)]
 mod tests {
     use std::net::{Ipv4Addr, SocketAddr};
+    use std::sync::mpsc;
 
     use adapter_std::epoch_now;
-    use swim_core::{ClusterId, Config, Keyring, Local, Name, Node};
+    use swim_core::{ClusterId, Config, Event, Journal, JournalInput, Keyring, Local, Name, Node, Transmit};
 
     use super::*;
     use crate::endpoint::parse_peer;
@@ -390,6 +391,46 @@ mod tests {
             let node = Talk::without_messages(node_at(&sockets));
             let (handle, _events) = spawn(&settings(&addrs, command), node, sockets).expect("it starts");
             assert_eq!(handle.with_node(Node::is_resolving_seeds), awaits_seeds, "{peers:?}, {command:?}");
+        }
+    }
+
+    /// Reports the calls about seeds, and each time that the driver asks for output.
+    struct Calls(Sender<&'static str>);
+
+    impl Journal for Calls {
+        fn told(&mut self, _: Instant, told: &JournalInput<'_>) {
+            let _ = match told {
+                JournalInput::Join(_) => self.0.send("join"),
+                JournalInput::DescribeSeeds(SeedList::Pending) => self.0.send("pending"),
+                _ => Ok(()),
+            };
+        }
+
+        fn sent(&mut self, _: Option<&Transmit>, _: &[u8], _: Option<Instant>) {
+            let _ = self.0.send("output");
+        }
+
+        fn event(&mut self, _: Option<&Event>) {}
+    }
+
+    #[test]
+    fn a_node_sends_nothing_between_joining_its_addresses_and_announcing_its_lookups() {
+        let seed = bind();
+        let seed_addr = seed.local_addr().to_string();
+        let command = format!("echo {seed_addr}");
+        for command in [Some(&*command), None] {
+            let (settings, sockets) = (settings(&[&seed_addr], command), bind());
+            let (mut node, (sender, calls)) = (node_at(&sockets), mpsc::channel());
+            node.keep_journal(Box::new(Calls(sender)));
+            let (handle, _events) =
+                spawn(&settings, Talk::without_messages(node), sockets).expect("it starts");
+            let output = Output::new(true, Clock::start()).expect("an output");
+            let (expected, troubles) = (ExpectedPeers::new(&settings, false), Troubles::new(handle.clone()));
+            discover(&settings, &output, &expected, &troubles, &CommandRuns::default()).expect("it starts");
+
+            let after_join = calls.try_iter().skip_while(|&call| call != "join").nth(1);
+            assert_eq!(after_join == Some("pending"), command.is_some(), "{after_join:?}");
+            assert!(command.is_some() || !handle.with_node(Node::is_resolving_seeds));
         }
     }
 }
