@@ -57,6 +57,9 @@ pub use swim_talk::{
 pub use swim_talk::{Json, LossyJson};
 // Hidden, because few applications need them. Releases have exported these names, so they stay; the lists do not grow.
 #[doc(hidden)]
+#[allow(deprecated, reason = "former names stay available")]
+pub use swim_driver::talk::{Answered, TypedReply};
+#[doc(hidden)]
 #[allow(unused_imports, unreachable_pub, reason = "the features of swim-talk decide what it contains")]
 pub use swim_talk::optional::*;
 #[doc(hidden)]
@@ -79,16 +82,10 @@ pub use crate::locks::{Lease, Locks};
 use crate::wait::{block_on, block_on_timeout};
 use crate::{Error, Events, Handle, WeakHandle};
 
-// Names of earlier releases. Unlike type aliases, these let programs import variants.
+/// Former name of [`ResponseSender`].
 #[doc(hidden)]
 #[deprecated(note = "use `ResponseSender`")]
-pub use self::ResponseSender as Answers;
-#[doc(hidden)]
-#[deprecated(note = "use `Response`")]
-pub use swim_driver::talk::Response as Answered;
-#[doc(hidden)]
-#[deprecated(note = "use `TypedCallEvent`")]
-pub use swim_driver::talk::TypedCallEvent as TypedReply;
+pub type Answers<A, F = Postcard> = ResponseSender<A, F>;
 
 /// Configures a member. [`member`] creates it, and [`spawn`](swim_driver::Builder::spawn) starts the member.
 pub type Builder = swim_driver::Builder<(Handle<Talk>, Events<Talk>)>;

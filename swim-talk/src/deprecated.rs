@@ -2,11 +2,31 @@
 
 use swim_core::{Instant, MemberId, Node, RegisterError};
 
-use crate::{CallOptions, CodecError, Schema, ShardKey, Talk, TopicId};
+use crate::{CallError, CallOptions, CodecError, Schema, ShardKey, SubscribeOptions, Talk, TopicId};
 
 /// Former name of [`ShardKey`].
 #[deprecated(note = "use `ShardKey`")]
 pub type OwnedKey = ShardKey;
+
+/// Former name of [`CallError`].
+#[doc(hidden)]
+#[deprecated(note = "use `CallError`")]
+pub type Fault = CallError;
+
+/// Former name of [`CallOptions`].
+#[doc(hidden)]
+#[deprecated(note = "use `CallOptions`")]
+pub type Ask = CallOptions;
+
+/// Former name of [`SubscribeOptions`].
+#[doc(hidden)]
+#[deprecated(note = "use `SubscribeOptions`")]
+pub type Inbox = SubscribeOptions;
+
+/// Former name of [`Schema`].
+#[doc(hidden)]
+#[deprecated(note = "use `Schema`")]
+pub type Form = Schema;
 
 impl Talk {
     /// Former name of [`without_messages`](Self::without_messages).

@@ -196,7 +196,7 @@ pub use call_error::{CallError, CallErrorKind};
 pub use calls::{CallEvent, CallOptions};
 pub use config::{TalkConfig, TalkConfigError};
 #[allow(deprecated, reason = "former names stay available")]
-pub use deprecated::OwnedKey;
+pub use deprecated::{Ask, Fault, Form, Inbox, OwnedKey};
 pub use dest::{Dest, Matching, OwnedDest, SendError};
 pub use flush_error::{FlushError, Unconfirmed};
 pub use inbox::{SubscribeOptions, WhenFull};
@@ -234,10 +234,8 @@ pub mod optional {
     pub use crate::json::{Json, LossyJson};
 }
 
-// Names of earlier releases. Unlike type aliases, these let programs import variants.
-#[doc(hidden)]
-#[deprecated(note = "use `CallError`")]
-pub use call_error::CallError as Fault;
+// Former names of enums. They are not type aliases, because programs may import their variants.
+// Structs get aliases, because the compiler does not warn of a deprecated re-export, and may print its name in errors.
 #[doc(hidden)]
 #[deprecated(note = "use `CallErrorKind`")]
 pub use call_error::CallErrorKind as FaultKind;
@@ -245,20 +243,11 @@ pub use call_error::CallErrorKind as FaultKind;
 #[deprecated(note = "use `CallEvent`")]
 pub use calls::CallEvent as Reply;
 #[doc(hidden)]
-#[deprecated(note = "use `CallOptions`")]
-pub use calls::CallOptions as Ask;
-#[doc(hidden)]
 #[deprecated(note = "use `OwnedDest`")]
 pub use dest::OwnedDest as To;
-#[doc(hidden)]
-#[deprecated(note = "use `SubscribeOptions`")]
-pub use inbox::SubscribeOptions as Inbox;
 #[doc(hidden)]
 #[deprecated(note = "use `RawResponse`")]
 pub use responder::RawResponse as Answer;
 #[doc(hidden)]
 #[deprecated(note = "use `ResponseError`")]
 pub use responder::ResponseError as AnswerError;
-#[doc(hidden)]
-#[deprecated(note = "use `Schema`")]
-pub use schema::Schema as Form;

@@ -17,7 +17,7 @@ use std::time::Duration;
 use swim_core::{Fact, Instant, Machine, MemberId, RegisterError};
 use swim_talk::{
     Bytes, CallError, CallErrorKind, CallOptions, CodecError, Dest, FlushError, FlushId, Format, FormatName,
-    Request, SendError, Stamp, SubscribeOptions, Talk, Topic, TopicId, TypedCall,
+    Postcard, Request, SendError, Stamp, SubscribeOptions, Talk, Topic, TopicId, TypedCall,
 };
 
 pub use self::call::{Call, Response, Responses, TypedCallEvent};
@@ -26,19 +26,10 @@ pub use self::serve::{Incoming, Requests, ResponseSender};
 pub use self::store::{MemberStore, OwnStore, StoreChanges};
 pub use self::subscription::{Loss, Received, Subscription, TypedDelivery};
 
-// Names of earlier releases. Unlike type aliases, these let programs import variants.
-#[doc(hidden)]
-#[deprecated(note = "use `Response`")]
-pub use self::call::Response as Answered;
-#[doc(hidden)]
-#[deprecated(note = "use `Responses`")]
-pub use self::call::Responses as Replies;
+// The former name of an enum. It is not a type alias, because programs may import its variants.
 #[doc(hidden)]
 #[deprecated(note = "use `TypedCallEvent`")]
 pub use self::call::TypedCallEvent as TypedReply;
-#[doc(hidden)]
-#[deprecated(note = "use `ResponseSender`")]
-pub use self::serve::ResponseSender as Answers;
 
 use self::call::OpenCall;
 use crate::Error;
@@ -47,6 +38,21 @@ use crate::limits::{Limits, Options};
 use crate::lock::{Subject, Waiters};
 use crate::state::{Phase, Shared, State};
 use crate::tasks::Elapsed;
+
+/// Former name of [`Response`].
+#[doc(hidden)]
+#[deprecated(note = "use `Response`")]
+pub type Answered<A> = Response<A>;
+
+/// Former name of [`Responses`].
+#[doc(hidden)]
+#[deprecated(note = "use `Responses`")]
+pub type Replies<A, F = Postcard> = Responses<A, F>;
+
+/// Former name of [`ResponseSender`].
+#[doc(hidden)]
+#[deprecated(note = "use `ResponseSender`")]
+pub type Answers<A, F = Postcard> = ResponseSender<A, F>;
 
 impl Limits {
     /// Returns the limits for a machine whose streams stay open, such as a [`Talk`]: 576 streams of any duration and

@@ -144,6 +144,61 @@ fn each_adapter_exports_the_former_names_of_types() {
     let _: Option<adapter_tokio::talk::Replies<u8>> = None::<adapter_smol::talk::Responses<u8>>;
 }
 
+/// Uses the former names of structs in each position in which a program can name a struct with private fields.
+macro_rules! former_structs {
+    ($adapter:ident) => {{
+        use $adapter::talk::{self, Answered, Answers, Ask, Fault, Form, Inbox, Postcard, Raw};
+
+        trait Named {
+            const NAME: &str;
+        }
+        impl Named for Ask {
+            const NAME: &str = "Ask";
+        }
+        impl<A> Named for Answered<A> {
+            const NAME: &str = "Answered";
+        }
+        impl<A, F> Named for Answers<A, F> {
+            const NAME: &str = "Answers";
+        }
+        assert_eq!(talk::CallOptions::NAME, "Ask");
+        assert_eq!(talk::Response::<u8>::NAME, "Answered");
+        assert_eq!(talk::ResponseSender::<u8, Raw>::NAME, "Answers");
+
+        let _: fn(talk::Response<u8>) -> _ = |Answered { from, value, .. }| (from, value);
+        let _: fn(talk::ResponseSender<u8, Raw>) = |Answers { .. }| ();
+        let _: fn(&talk::Schema) = |Form { .. }| ();
+        let _: Option<Answers<u8>> = None::<talk::ResponseSender<u8, Postcard>>;
+        let Ask { .. } = <Ask as Default>::default();
+        let Inbox { .. } = talk::SubscribeOptions::new();
+        let error @ Fault { .. } = Fault::from(talk::FaultKind::Busy);
+        assert_eq!(error, talk::CallError::from(talk::CallErrorKind::Busy));
+    }};
+}
+
+#[test]
+fn the_former_names_of_structs_work_in_patterns_and_impls() {
+    former_structs!(adapter_sim);
+    former_structs!(adapter_smol);
+    former_structs!(adapter_std);
+    former_structs!(adapter_tokio);
+
+    use adapter_tokio::talk::{Raw, Replies, Responses};
+    trait Marker {}
+    impl<A, F> Marker for Replies<A, F> {}
+    let _: fn(&Responses<u8, Raw>) -> &dyn Marker = |responses @ Replies { .. }| responses;
+}
+
+#[test]
+#[allow(clippy::wildcard_imports, unused_imports, reason = "programs do so")]
+fn a_former_name_is_not_ambiguous_between_the_globs_of_two_adapters() {
+    use adapter_std::talk::*;
+    use adapter_tokio::talk::*;
+
+    let _: Option<(Answered<u8>, TypedReply<u8>)> = None;
+    let _: Option<(Ask, Fault, Form, Inbox)> = None;
+}
+
 #[test]
 fn variants_can_be_imported_through_the_former_names_of_enums() {
     use adapter_tokio::Told::*;
