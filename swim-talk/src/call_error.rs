@@ -102,6 +102,12 @@ impl CallError {
         self.kind
     }
 
+    /// Returns whether the handler may have run. If not, a retry is safe. See [`CallErrorKind::may_have_run`].
+    #[must_use]
+    pub fn may_have_run(&self) -> bool {
+        self.kind.may_have_run()
+    }
+
     /// Returns the member that has failed or rejected the request. `None` if no member was asked, and in the handler
     /// that creates the error.
     #[must_use]

@@ -215,6 +215,16 @@ fn variants_can_be_imported_through_the_former_names_of_enums() {
 }
 
 #[test]
+fn a_call_error_and_its_kind_agree_on_whether_the_handler_may_have_run() {
+    use adapter_std::talk::{CallError, CallErrorKind};
+
+    for (kind, expected) in [(CallErrorKind::Lost, true), (CallErrorKind::Busy, false)] {
+        let error = CallError::from(kind);
+        assert_eq!((error.may_have_run(), error.kind().may_have_run()), (expected, expected));
+    }
+}
+
+#[test]
 fn the_former_methods_of_handles_abort_and_wait() {
     let keys = swim_core::Keyring::plain;
     let (blocking, _) = adapter_std::member("docs", "a", keys()).bind("127.0.0.1:0").spawn().expect("a port");
