@@ -2,7 +2,7 @@
 
 use std::cell::Cell;
 use std::mem;
-use std::os::fd::{AsRawFd, RawFd};
+use std::os::fd::{AsFd, AsRawFd, RawFd};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 
@@ -20,7 +20,7 @@ static MEMBERS: Mutex<Vec<ForkGuard<WeakHandle<Talk>>>> = Mutex::new(Vec::new())
 
 thread_local! {
     /// The sockets of all members while this thread forks. They stay open, so their descriptors are not reused.
-    static SOCKETS: Cell<Vec<Arc<dyn AsRawFd>>> = const { Cell::new(Vec::new()) };
+    static SOCKETS: Cell<Vec<Arc<dyn AsFd + Send + Sync>>> = const { Cell::new(Vec::new()) };
 }
 
 /// Registers a member whose sockets a forked process closes.
@@ -35,7 +35,7 @@ pub(crate) fn register_member(handle: &Handle<Talk>) {
 pub(crate) fn before_fork() {
     let members = lock(&MEMBERS);
     let handles = members.iter().filter_map(|member| member.get().ok()?.upgrade());
-    SOCKETS.set(handles.flat_map(|handle| handle.sockets()).map(|socket| socket as _).collect());
+    SOCKETS.set(handles.flat_map(|handle| handle.socket_fds()).collect());
 }
 
 #[pyfunction]
@@ -51,7 +51,7 @@ pub(crate) fn after_fork_in_child() -> Vec<RawFd> {
     }
     FORKS.fetch_add(1, Ordering::Relaxed);
     // Leaked, so that no socket closes its descriptor a second time.
-    SOCKETS.take().leak().iter().map(|socket| socket.as_raw_fd()).collect()
+    SOCKETS.take().leak().iter().map(|socket| socket.as_fd().as_raw_fd()).collect()
 }
 
 /// A static mutex of which a forked process has a new one, because the thread of a member may hold it at the fork.

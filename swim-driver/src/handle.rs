@@ -3,6 +3,8 @@
 use std::fmt;
 use std::future::poll_fn;
 use std::ops::Deref;
+#[cfg(unix)]
+use std::os::fd::AsFd;
 use std::sync::{Arc, OnceLock, PoisonError, Weak};
 use std::task::Poll;
 use std::time::Duration;
@@ -532,8 +534,23 @@ impl<M: Machine> Handle<M> {
 
     /// Returns the open sockets, for a program that forks: its child closes their descriptors, which would otherwise
     /// keep the port and the connections open. Do not read or write them.
+    ///
+    /// These are the member's own descriptors, not duplicates. Each stays open for as long as its `Arc` exists, so a child
+    /// that closes a descriptor must leak the `Arc`.
+    #[cfg(unix)]
+    #[must_use]
+    pub fn socket_fds(&self) -> Vec<Arc<dyn AsFd + Send + Sync>> {
+        self.open_sockets().into_iter().map(|socket| socket as _).collect()
+    }
+
+    /// Returns the open sockets, for a program that forks. Do not read or write them.
+    #[deprecated(note = "use `socket_fds` (Unix), which does not depend on the version of socket2")]
     #[must_use]
     pub fn sockets(&self) -> Vec<Arc<socket2::Socket>> {
+        self.open_sockets()
+    }
+
+    fn open_sockets(&self) -> Vec<Arc<socket2::Socket>> {
         let state = self.owner.shared.lock();
         let Phase::Running { io, .. } = &state.phase else { return Vec::new() };
         let Binding::Bound(bound) = &io.binding else { return Vec::new() };

@@ -215,6 +215,23 @@ fn variants_can_be_imported_through_the_former_names_of_enums() {
 }
 
 #[test]
+fn socket_fds_returns_the_same_descriptors_as_sockets() {
+    use std::os::fd::AsRawFd;
+
+    let builder = adapter_smol::member("docs", "a", swim_core::Keyring::plain());
+    let (handle, _) = builder.bind("127.0.0.1:0").spawn().expect("a port");
+    let sockets: Vec<std::sync::Arc<socket2::Socket>> = handle.sockets();
+    let former: Vec<_> = sockets.iter().map(AsRawFd::as_raw_fd).collect();
+    let fds: Vec<_> = handle.socket_fds().iter().map(|socket| socket.as_fd().as_raw_fd()).collect();
+    assert_eq!(fds.len(), 2, "one for datagrams, and the listener");
+    assert_eq!(fds, former);
+
+    handle.abort();
+    smol::block_on(handle.closed());
+    assert!(handle.socket_fds().is_empty());
+}
+
+#[test]
 fn a_call_error_and_its_kind_agree_on_whether_the_handler_may_have_run() {
     use adapter_std::talk::{CallError, CallErrorKind};
 
