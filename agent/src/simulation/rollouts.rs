@@ -184,7 +184,7 @@ impl Rollout {
             let epoch = super::epoch_at(now);
             let name = Name::new(&name(number)).expect("a name");
             let record = settings.voters().contains(&name).then(|| {
-                VoterRecord::for_start(settings, &name, host.voter_file.as_deref()).expect("its own file")
+                VoterRecord::load(settings, &name, host.voter_file.as_deref()).expect("its own file")
             });
             let local = Local { cluster: ClusterId::from_name(""), name, addr, epoch };
             let mut node = Node::new(Config::lan(), local, Keyring::plain(), seed, now).expect("a node");

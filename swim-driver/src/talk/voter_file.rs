@@ -50,8 +50,8 @@ impl VoterFile {
             Err(error) if error.kind() == io::ErrorKind::NotFound => None,
             Err(error) => return Err(failed(error)),
         };
-        let record =
-            VoterRecord::for_start(settings, name, content).map_err(|reason| refused(&path, reason))?;
+        let record = VoterRecord::load(settings, name, content)
+            .map_err(|error| refused(&path, error.reason().into()))?;
         let bytes = record.encode();
         // A full disk must not prevent a restart. The last run may have ended before it had flushed the folder.
         let written =

@@ -38,6 +38,14 @@ pub struct VoterRecord {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct InvalidVoterFile(String);
 
+impl InvalidVoterFile {
+    /// Returns the cause and the fix, as text that can follow the name of the file.
+    #[must_use]
+    pub fn reason(&self) -> &str {
+        &self.0
+    }
+}
+
 impl fmt::Display for InvalidVoterFile {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "cannot use the voter's file: {}", self.0)
@@ -58,7 +66,7 @@ impl VoterRecord {
         member: &Name,
         file: Option<&[u8]>,
     ) -> Result<Self, InvalidVoterFile> {
-        Self::for_start(settings, member, file).map_err(InvalidVoterFile)
+        Self::from_file(settings, member, file).map_err(InvalidVoterFile)
     }
 
     /// Like [`load`](Self::load), for a caller that names the file itself.
@@ -66,7 +74,12 @@ impl VoterRecord {
     /// # Errors
     ///
     /// The cause and the fix, as text that follows the name of the file.
+    #[deprecated(note = "use `load`, and `InvalidVoterFile::reason` for the text")]
     pub fn for_start(settings: &LockSettings, member: &Name, file: Option<&[u8]>) -> Result<Self, String> {
+        Self::from_file(settings, member, file)
+    }
+
+    fn from_file(settings: &LockSettings, member: &Name, file: Option<&[u8]>) -> Result<Self, String> {
         let mut record = Self {
             member: member.to_string(),
             voters: settings.voters().iter().map(Name::to_string).collect(),
@@ -144,7 +157,7 @@ mod tests {
     fn start(member: &str, voters: &str, secs: u64, file: Option<&[u8]>) -> Result<VoterRecord, String> {
         let settings =
             LockSettings::new(voters.chars().map(String::from), Duration::from_secs(secs)).unwrap();
-        VoterRecord::for_start(&settings, &Name::new(member).unwrap(), file)
+        VoterRecord::from_file(&settings, &Name::new(member).unwrap(), file)
     }
 
     fn file(voters: &str) -> Vec<u8> {

@@ -242,6 +242,19 @@ fn a_call_error_and_its_kind_agree_on_whether_the_handler_may_have_run() {
 }
 
 #[test]
+fn loading_a_voter_file_has_the_same_results_as_for_start() {
+    use adapter_std::talk::{LockSettings, VoterRecord};
+
+    let settings = LockSettings::new(["a"], std::time::Duration::from_secs(10)).expect("valid settings");
+    let name = swim_core::Name::new("a").expect("a valid name");
+    let valid = VoterRecord::for_start(&settings, &name, None).expect("no file").encode();
+    for file in [None, Some(&valid[..]), Some(b"damaged")] {
+        let loaded = VoterRecord::load(&settings, &name, file).map_err(|error| error.reason().to_owned());
+        assert_eq!(loaded, VoterRecord::for_start(&settings, &name, file));
+    }
+}
+
+#[test]
 fn the_former_methods_of_handles_abort_and_wait() {
     let keys = swim_core::Keyring::plain;
     let (blocking, _) = adapter_std::member("docs", "a", keys()).bind("127.0.0.1:0").spawn().expect("a port");

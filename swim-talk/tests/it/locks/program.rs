@@ -191,7 +191,7 @@ impl Program {
         let mut talk = Talk::new(node, TalkConfig::default()).unwrap();
         talk.join(now, seeds);
         let record = (host.has_disk && host.settings.voters().contains(&name))
-            .then(|| VoterRecord::for_start(&host.settings, &name, host.file.as_deref()).unwrap());
+            .then(|| VoterRecord::load(&host.settings, &name, host.file.as_deref()).unwrap());
         host.file = record.as_ref().map(VoterRecord::encode);
         let date = DATE + host.true_time(now).since(Instant::ZERO);
         let date = if host.loses_date && host.starts > 1 { Duration::ZERO } else { date };
