@@ -49,6 +49,10 @@ pub(in crate::talk) struct Lost {
 }
 
 impl Loss {
+    fn matters(&self, cx: &Context, member: MemberId) -> bool {
+        cx.is_within(RECENT, self.at) || self.count(cx, member) > 0
+    }
+
     /// Returns the number of messages that are still to be reported.
     fn count(&self, cx: &Context, member: MemberId) -> u64 {
         if cx.is_within(RECENT, self.at) {
@@ -124,13 +128,14 @@ impl Losses {
         }
     }
 
-    /// Removes the losses that no flush would report.
+    /// Removes the losses that no longer matter.
     pub(in crate::talk) fn on_members_changed(&mut self, cx: &Context) {
-        self.by_member.retain(|&member, loss| loss.count(cx, member) > 0 && !is_excused(cx, member));
+        self.by_member.retain(|&member, loss| loss.matters(cx, member) && !is_excused(cx, member));
     }
 
-    pub(in crate::talk) fn members(&self) -> impl Iterator<Item = MemberId> {
-        self.by_member.keys().copied()
+    /// Returns the members that may not know yet of their losses, even if a flush has reported those.
+    pub(in crate::talk) fn members(&self, cx: &Context) -> impl Iterator<Item = MemberId> {
+        self.by_member.iter().filter(|&(&member, loss)| loss.matters(cx, member)).map(|(&member, _)| member)
     }
 
     /// Returns the losses that a flush would report now.
@@ -149,6 +154,7 @@ impl Losses {
                 .by_member
                 .iter()
                 .map(|(&member, loss)| (member, loss.count(cx, member)))
+                .filter(|&(_, count)| count > 0)
                 .collect(),
             sent_alone: sent_alone + self.broadcast_alone.count_within(cx, RECENT),
         }
@@ -157,7 +163,12 @@ impl Losses {
     /// Like [`due`](Self::due), for a flush that reports them. No later one does.
     pub(super) fn take(&mut self, cx: &Context) -> Lost {
         let lost = self.due(cx);
-        *self = Self::default();
+        let mut by_member = mem::take(self).by_member;
+        by_member.retain(|_, loss| cx.is_within(RECENT, loss.at));
+        for loss in by_member.values_mut() {
+            (loss.messages, loss.transient) = (0, 0);
+        }
+        self.by_member = by_member;
         lost
     }
 }

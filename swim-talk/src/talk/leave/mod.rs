@@ -150,7 +150,7 @@ impl Talk {
 
     /// Returns the readers that may lack messages, some of them more than once.
     fn lacking_readers(&self) -> impl Iterator<Item = MemberId> {
-        self.awaited(Goal::default()).chain(self.losses.members())
+        self.awaited(Goal::default()).chain(self.losses.members(&self.cx))
     }
 
     /// Tells the readers that may lack messages how many there were.
