@@ -125,6 +125,27 @@ fn a_full_inbox_reports_the_losses_of_three_runs() {
     assert_eq!(violated(&format!("{start}\n{jobs}run 20 s")), None);
 }
 
+/// The first scenario has a flush that reports the loss to the sender. In the second, the receiver restarts and leaves.
+#[depth::large_test]
+fn a_leave_right_after_a_loss_keeps_all_laws() {
+    for (seed, text) in [
+        (
+            6_000_585,
+            "cluster 4 with watches, links 1 ms loss 9 %\nrun 5 s\nat 0 ms tell everyone -> n2 9\n\
+             at 0 ms store everyone 1 of 0 B\nat 0 ms streams reset 1 % for 1 s\nat 40 ms flush everyone\n\
+             at 0 ms finish n1\nexpect recovery",
+        ),
+        (
+            6_000_002,
+            "cluster 6 with watches\nat 0 ms bounce n0 down 1 s\nat 0 ms publish n5\n\
+             at 1 s leave n5 with a job of 0 ms\nat 0 s leave n0 with a job of 0 s\nexpect recovery",
+        ),
+    ] {
+        let scenario = Scenario::parse("test", text, None).expect("a valid scenario");
+        assert_eq!(scenario.run(seed, Vec::new(), Vec::new(), &mut |_| {}).explanation, None, "seed {seed}");
+    }
+}
+
 /// Returns the law that a known issue violates, and a scenario in which it does so for some seed.
 fn reproduction(issue: Exemption) -> (&'static str, &'static str) {
     match issue {
@@ -141,6 +162,11 @@ fn reproduction(issue: Exemption) -> (&'static str, &'static str) {
             "count",
             "cluster 4 with max_direct 2\nrun 10 s\npublish n2\nrun 1 s\nrestart n3\npublish n2\nflush n2\nfinish n2\n\
              expect recovery",
+        ),
+        Exemption::OvertakenForward => (
+            "done",
+            "cluster 4 with max_direct 2, links loss 6 %\nat 0 s tell everyone -> everyone 3 every 15 ms\n\
+             at 0 s leave n3 with a job of 0 s\nexpect recovery",
         ),
         Exemption::ReplacedLinks => (
             "wait",

@@ -298,6 +298,12 @@ exemptions! {
         reason: "The sender leaves before it repeats the last sequence number through other forwarders.",
         manual: "known-issues.md", "A subscriber gets no `Missed` for a message that is lost with its forwarder, if the sender leaves right afterwards.",
     }
+    OvertakenForward = "overtaken-forward" {
+        cause: "A member has left since the message was sent through a forwarder.",
+        end: "It covers only that message.",
+        reason: "Later messages take other forwarders, and the reader drops one that they have overtaken.",
+        manual: "known-issues.md", "If the receivers of a forwarded message change, a later one can overtake it, and it is then lost.",
+    }
     NoConnection = "no-connection" {
         cause: "Three dials to a running member have failed in a row, or a handshake has had no response for 10 s.",
         end: "It covers only what was sent until a second after that.",

@@ -160,9 +160,9 @@ impl Debt {
                 was_dead || !was_known && step.fault_among(FAULTS, Parties::Around(from), joined).is_some()
             }
         };
-        // A message to a process that has crashed has arrived, or is reported.
+        // A message to a process that has crashed has arrived, or is reported, unless that member has restarted and left since.
         let is_owed = matches!(kind, Kind::Message(_))
-            && !step.leavers.contains(&reader)
+            && step.leavers.range(reader..=MemberRun { run: u32::MAX, ..reader }).next().is_none()
             && step.now.since(at) < RECENT_LOSS;
         if !step.stays(reader) && !is_owed {
             Some(Exemption::ReceiverGone)
@@ -230,7 +230,9 @@ pub(super) fn done(owed: &mut Owed, step: &MessageStep<'_>) -> Result<(), String
                     let exemption = if step.views.had_relay(from.member, by.member, debt.item.at) {
                         step.loss_at_relay(debt.item.at)
                     } else {
-                        step.fault(Parties::Around(by.member), debt.item.at)
+                        let around = Parties::Around(by.member);
+                        let leave = step.fault_among(&[Exemption::Leave], around, debt.item.at);
+                        step.fault(around, debt.item.at).or(leave.map(|_| Exemption::OvertakenForward))
                     };
                     step.demand(false, exemption, || {
                         format!("lacks message {number} of {from}, which has found that all has arrived")
