@@ -20,6 +20,8 @@
 //! Beyond 224 topics, registers have no room for some of these flags. If a topic that is not served lacks its flag, the member lists the
 //! served topics of that register in another one, from `talk/110` on. The list has fingerprints and not positions, because
 //! registers are gossiped separately. A topic without a flag and without a list counts as served.
+//!
+//! Known limit: a subscriber of over 224 topics can be taken for a server if its tags leave no room for that register.
 
 use alloc::collections::BTreeMap;
 use alloc::sync::Arc;

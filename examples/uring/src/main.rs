@@ -6,6 +6,8 @@
 //! ```
 //!
 //! `ring.rs` has the sockets, and can be copied as it is.
+//!
+//! Known limit: a member stops if the kernel refuses a submission because the completion queue is full.
 
 mod ring;
 #[cfg(test)]

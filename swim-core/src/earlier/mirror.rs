@@ -16,6 +16,8 @@
 //!
 //! Lists show tags and omit mirrors. The stamp tells these apart, too, with the same exception. Every member would have to
 //! ask, so a register counts as a tag until its owner is [recognized](recognize_by_register) as a writer of mirrors.
+//!
+//! Known limit: a list of tags can therefore show a mirror briefly.
 
 use alloc::collections::BTreeSet;
 use alloc::string::String;

@@ -1,4 +1,7 @@
 //! Members that may be running, and are not in the table: those of a snapshot, and silent ones whose tombstones have expired.
+//!
+//! Known limit: a node that restarts twice, and meets a member in between, can forget a silent peer. So can one that was down
+//! when that peer stopped responding, if the member that it rejoins through has restarted, too.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;

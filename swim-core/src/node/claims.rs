@@ -1,4 +1,6 @@
 //! Merging the claims of other members: a new claim is accepted, confirmed first, or refuted.
+//!
+//! Known limit: a member that rejoins at another address and immediately leaves again may cause no `Joined` event.
 
 use core::cmp::Ordering;
 

@@ -5,6 +5,8 @@
 //!
 //! The broadcasts before the first one that this member sees are no gap: they may have expired before it started. They count as lost only
 //! if that one is late or had to be fetched, and the store is then so full that they have probably been evicted.
+//!
+//! Known limit: while the store is near its limit, `Missed` can therefore also count broadcasts from before this member's start.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;

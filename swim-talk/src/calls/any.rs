@@ -13,6 +13,8 @@
 //!
 //! `slots` has the room at each member, `unbound` the calls that wait, and `responder::callers` the member's side.
 //! `policy` sheds calls under overload, and spares members that keep failing.
+//!
+//! Known limit: a worker that a caller can reach only through a relay can stay idle, even while another worker keeps failing.
 
 use alloc::collections::BinaryHeap;
 use alloc::sync::Arc;

@@ -16,6 +16,9 @@
 //! | [`routing`], [`any`], [`owner`] | the choice of the next state, by destination |
 //! | [`requests`], [`responses`], [`forwarded`] | the messages that cause transitions, or follow from them |
 //! | [`policy`] | load shedding, the circuit breaker, and the limit on retries after crashes |
+//!
+//! Known limit: if a NAT resets a connection for the caller only, the callee can still write its response to that connection. The
+//! call then fails with `TimedOut` instead of `Lost`, so `idempotent` does not retry it.
 
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};

@@ -4,6 +4,9 @@
 //!
 //! Copies are in memory only, so a confirmation ends with the process that gave it. A member that is leaving says so in
 //! its response, and another one is asked in its place.
+//!
+//! Known limit: if all members leave, a writer that has joined through a leaving member can wait 7 s in its flush or leave, which
+//! then fails.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
