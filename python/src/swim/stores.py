@@ -10,7 +10,7 @@ from swim.values import encode_register
 if TYPE_CHECKING:
     from _typeshed import SupportsKeysAndGetItem
 
-_Default = TypeVar("_Default")
+T = TypeVar("T")
 _NO_DEFAULT = object()
 
 
@@ -101,7 +101,7 @@ class Store(MutableMapping[str, bytes]):
     @overload
     def pop(self, key: str) -> bytes: ...
     @overload
-    def pop(self, key: str, default: _Default) -> bytes | _Default: ...
+    def pop(self, key: str, default: T) -> bytes | T: ...
     def pop(self, key: str, default: object = _NO_DEFAULT) -> object:
         """Remove a key and return its value, or `default` if it has none."""
         value = self._store.get(self._member, key)
