@@ -159,7 +159,7 @@ fn must_succeed(facts: &Facts<'_>, flush: &Flush) -> bool {
     if backlog > facts.queue_limit() {
         return false;
     }
-    // Manual: "`flush`, `leave` and `swim state` wait up to 4 s for the join."
+    // Manual: "`flush` and `leave` wait up to 4 s for the join."
     let joined = facts.since(flush.process).max(facts.process(flush.process).started + 4.0);
     if joined > flush.began && !facts.joins_at_once(flush.process) {
         return false;
