@@ -146,6 +146,17 @@ fn a_leave_right_after_a_loss_keeps_all_laws() {
     }
 }
 
+/// The receiver declares the sender dead just after its move. The reset goes to the old address, so the sender keeps writing.
+#[depth::large_test]
+fn a_false_death_exempts_what_is_written_until_the_sender_notices_the_reset() {
+    let text = "cluster 2 with inbox waits\nat 0 s tell everyone -> everyone 150 every 60 ms\nat 1 s readdress n1\n\
+                at 10 s read slowly n0 nothing for 0 s";
+    let scenario = Scenario::parse("test", text, None).expect("a valid scenario");
+    let outcome = scenario.run(8_200_480, Vec::new(), Vec::new(), &mut |_| {});
+    assert_eq!(outcome.explanation, None, "seed 8200480");
+    assert!(outcome.judgements.needed("wait", Exemption::FalseDeath) > 0, "seed 8200480");
+}
+
 /// Returns the law that a known issue violates, and a scenario in which it does so for some seed.
 fn reproduction(issue: Exemption) -> (&'static str, &'static str) {
     match issue {

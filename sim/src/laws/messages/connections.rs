@@ -3,7 +3,7 @@
 //! A connection that a member aborts, or that ends with a process, has not broken: otherwise a member could excuse its own
 //! losses.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use swim_core::{Addr, Instant, StreamId, Transmit};
@@ -29,6 +29,8 @@ pub(super) struct Connections {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Cause {
     Network,
+    /// That end has declared its running peer dead.
+    FalseDeath,
     Abort,
 }
 
@@ -46,13 +48,19 @@ struct End {
 }
 
 impl Connections {
-    /// Records a call of a member, and adds the exemptions that follow from it.
-    pub(super) fn record(&mut self, step: &Step<'_, Program>, faults: &FaultLog) {
+    /// Records a call of a member, and adds the exemptions that follow from it. `false_deaths` has each observer with the
+    /// running members that it considers dead.
+    pub(super) fn record(
+        &mut self,
+        step: &Step<'_, Program>,
+        false_deaths: &BTreeSet<(u32, u32)>,
+        faults: &FaultLog,
+    ) {
         if let Call::Stream { stream, arrival } = *step.call {
             self.record_arrival(step, stream, arrival, faults);
         }
         for sent in step.sent {
-            self.record_output(step, &sent.transmit, faults);
+            self.record_output(step, &sent.transmit, false_deaths, faults);
         }
         // A driver drops the streams of a machine without a deadline.
         if step.timeout.is_none() {
@@ -110,7 +118,13 @@ impl Connections {
         }
     }
 
-    fn record_output(&mut self, step: &Step<'_, Program>, transmit: &Transmit, faults: &FaultLog) {
+    fn record_output(
+        &mut self,
+        step: &Step<'_, Program>,
+        transmit: &Transmit,
+        false_deaths: &BTreeSet<(u32, u32)>,
+        faults: &FaultLog,
+    ) {
         match *transmit {
             Transmit::Connect { stream, ref to } if step.machine.talk().carries_messages(stream) => {
                 let listener = step.machines.at(to).filter(|&peer| step.machines.is_running(peer));
@@ -134,7 +148,9 @@ impl Connections {
             }
             Transmit::Abort { stream } => {
                 let Some(end) = self.ends.remove(&(step.node, stream)) else { return };
-                self.close(step, &end, Cause::Abort, faults);
+                let is_dead = false_deaths.contains(&(step.node.0, end.peer.0));
+                let cause = if is_dead { Cause::FalseDeath } else { Cause::Abort };
+                self.close(step, &end, cause, faults);
                 // The first write of a dialer is its handshake.
                 let is_opening = matches!(stream, StreamId::Dialed(_)) && end.writes <= 1;
                 if is_opening && step.now.since(end.active) >= HANDSHAKE_MAX {
@@ -162,8 +178,13 @@ impl Connections {
             cause
         });
         // Also at the second end, which loses what it writes until then.
-        if end.carries_messages && first_cause == Cause::Network {
-            faults.add(Exemption::BrokenConnection, scope, step.now);
+        match first_cause {
+            Cause::Network if end.carries_messages => {
+                faults.add(Exemption::BrokenConnection, scope, step.now)
+            }
+            // The reset may not reach the second end, as after it has changed its address.
+            Cause::FalseDeath if end.carries_messages => faults.add(Exemption::FalseDeath, scope, step.now),
+            _ => {}
         }
     }
 }

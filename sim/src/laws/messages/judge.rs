@@ -431,7 +431,7 @@ impl Checker<Program> for MessageJudge {
         }
         self.views.record_contact(step.now, by.member, node.contact());
         self.crossings.record(step.now, by.member, *step.call, step.sent);
-        self.connections.record(step, &self.faults);
+        self.connections.record(step, &self.false_deaths, &self.faults);
         for to in step.machine.relayed_members() {
             self.views.record_relay(step.now, by.member, to);
         }
