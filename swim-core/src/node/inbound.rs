@@ -14,18 +14,17 @@ const PROBERS_MAX: usize = 8;
 
 #[derive(Default)]
 pub(super) struct Inbound {
-    /// The last members whose probes have arrived, each with the time of its latest one.
+    /// The last members whose probes have arrived, each with the time of its latest one. The latest comes first.
     probers: [Option<(Instant, MemberId)>; PROBERS_MAX],
     accuser: Option<(Instant, MemberId)>,
 }
 
 impl Inbound {
     pub(super) fn on_probe(&mut self, now: Instant, member: MemberId) {
-        // A free entry, or else the member's own, or else the oldest.
-        let slots = self.probers.iter_mut();
-        if let Some(slot) = slots.min_by_key(|slot| slot.map(|(time, known)| (known != member, time))) {
-            *slot = Some((now, member));
-        }
+        // The member's own entry is replaced, or else the oldest.
+        let own = self.probers.iter().position(|entry| entry.is_some_and(|(_, known)| known == member));
+        self.probers.copy_within(..own.unwrap_or(PROBERS_MAX - 1), 1);
+        self.probers[0] = Some((now, member));
     }
 
     /// Handles a claim about the current incarnation of this node.
@@ -37,8 +36,7 @@ impl Inbound {
 }
 
 impl Node {
-    /// Returns the last few members whose probes have reached this node at its advertised address, and when. A member can occur
-    /// twice.
+    /// Returns the last few members whose probes have reached this node at its advertised address, and when.
     #[doc(hidden)]
     pub fn last_probers(&self) -> impl Iterator<Item = (Member<'_>, Instant)> {
         self.inbound.probers.iter().flatten().filter_map(|&(time, id)| Some((self.member_by_id(id)?, time)))
