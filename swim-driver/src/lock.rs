@@ -109,14 +109,17 @@ impl DeferredWakes {
     }
 
     /// Logs a warning of a member, which has no name if its machine was started without a builder.
+    #[inline]
     pub(crate) fn warn(&mut self, subject: Subject, member: Option<&Name>, text: Option<String>) {
         if let Some(text) = text {
-            self.rare.get_or_insert_default().warnings.push(Warning {
-                subject,
-                member: member.cloned(),
-                text,
-            });
+            self.push_warning(Warning { subject, member: member.cloned(), text });
         }
+    }
+
+    /// Separate, so that the check for a warning is inlined in each turn.
+    #[cold]
+    fn push_warning(&mut self, warning: Warning) {
+        self.rare.get_or_insert_default().warnings.push(warning);
     }
 
     /// Drops wakers without waking them.

@@ -377,7 +377,11 @@ impl<M: Machine> State<M> {
             wake_replaced(self);
         }
         let has_changed = |version: &Version<M>| (version.current)(&self.machine) != version.seen;
-        self.deferred.wake(self.watchers.take_if(has_changed));
+        let changed = self.watchers.take_if(has_changed);
+        // Even an empty list costs a call in each turn.
+        if !changed.is_empty() {
+            self.deferred.wake(changed);
+        }
     }
 
     /// Wakes the tasks whose numbers [`Machine::poll_ready`] returns.

@@ -162,6 +162,7 @@ mod call_error;
 mod calls;
 mod config;
 mod context;
+mod deadline;
 mod deprecated;
 mod dest;
 mod earlier;

@@ -27,6 +27,7 @@ use self::numbering::Numbering;
 use self::store::{RETENTION, Store, StoreDeadline, Stored};
 use self::sync::SyncState;
 use crate::context::Context;
+use crate::deadline::earliest;
 use crate::dest::SendError;
 use crate::earlier::names;
 use crate::header::{BroadcastHeader, Intent, Origin, Payload, Received, decode_topics, encode_topics};
@@ -230,7 +231,7 @@ impl Broadcasts {
 
     #[inline]
     pub(crate) fn next_deadline(&self) -> Option<Instant> {
-        [self.store.next_deadline(), self.sync.next_round].into_iter().flatten().min()
+        earliest(self.store.next_deadline(), self.sync.next_round)
     }
 
     pub(crate) fn handle_timeout(&mut self, cx: &mut Context) {

@@ -16,6 +16,7 @@ use super::owner::Holds;
 use super::state::{Input, Request, State, Transition};
 use super::unbound::Unbound;
 use crate::call_error::CallErrorKind;
+use crate::deadline::earliest;
 use crate::earlier::barrier;
 use crate::owners::mix;
 use crate::parts::{GROWTH_MAX, ReceivedParts};
@@ -348,9 +349,9 @@ impl CallTable {
         if holds.is_empty() && unbound.is_empty() && backlog.is_empty() && paused.is_empty() {
             return deadline;
         }
-        let deadline = earlier(deadline, holds.next_deadline());
-        let retry = earlier(unbound.next_deadline(), paused.first().map(|&(at, _)| at));
-        earlier(deadline, earlier(retry, backlog.next_deadline()))
+        let deadline = earliest(deadline, holds.next_deadline());
+        let retry = earliest(unbound.next_deadline(), paused.first().map(|&(at, _)| at));
+        earliest(deadline, earliest(retry, backlog.next_deadline()))
     }
 
     /// Returns the number of the next attempt whose pause is over.
@@ -375,13 +376,6 @@ impl CallTable {
             }
         }
         None
-    }
-}
-
-fn earlier(a: Option<Instant>, b: Option<Instant>) -> Option<Instant> {
-    match (a, b) {
-        (Some(a), Some(b)) => Some(a.min(b)),
-        _ => a.or(b),
     }
 }
 

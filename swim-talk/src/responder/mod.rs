@@ -17,6 +17,7 @@ use swim_core::{Instant, MemberId};
 use self::callers::Callers;
 use crate::call_error::{CallError, CallErrorKind};
 use crate::context::{Compatibility, Context, Discard, Ready};
+use crate::deadline::earliest;
 use crate::dest::SendError;
 use crate::header::{Cargo, Header, LinkId, Payload, Received, STORE_TOPIC};
 use crate::links::{Lane, Survivors, lane_for};
@@ -251,10 +252,15 @@ impl Responder {
     }
 
     /// Queues the responses that have waited for room, the oldest request of each lane and topic first.
+    #[inline]
     pub(crate) fn send_unsent(&mut self, cx: &mut Context) {
-        if self.unsent.is_empty() {
-            return;
+        // Each input and command comes here, and usually finds none.
+        if !self.unsent.is_empty() {
+            self.send_what_fits(cx);
         }
+    }
+
+    fn send_what_fits(&mut self, cx: &mut Context) {
         let mut after = Bound::Unbounded;
         while let Some((&(peer, lane, topic, id), payload)) =
             self.unsent.range((after, Bound::Unbounded)).next()
@@ -388,7 +394,7 @@ impl Responder {
 
     #[inline]
     pub(crate) fn next_deadline(&self) -> Option<Instant> {
-        self.requests.next_deadline().into_iter().chain(self.callers.next_deadline()).min()
+        earliest(self.requests.next_deadline(), self.callers.next_deadline())
     }
 }
 

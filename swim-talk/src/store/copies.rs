@@ -6,8 +6,9 @@ use core::time::Duration;
 
 use swim_core::{Instant, MemberId, Name};
 
+use crate::deadline::earliest;
 use crate::store::copy::{
-    Copy, Departure, Facts, Input, Owner, Provenance, Record, Removal, State, Step, Verdict, earliest,
+    Copy, Departure, Facts, Input, Owner, Provenance, Record, Removal, State, Step, Verdict,
 };
 use crate::store::is_due;
 use crate::store::replica::{Changed, Key, Replica, Update, Version};

@@ -44,6 +44,7 @@ use core::time::Duration;
 
 use swim_core::Instant;
 
+use crate::deadline::earliest;
 use crate::store::replica::Version;
 
 /// Time after which a register that contradicts a copy is believed. It is missing for a moment after a restart, and may
@@ -665,8 +666,4 @@ impl Departure {
         let millis = Self::before(now, Duration::ZERO).0.saturating_sub(self.0);
         Duration::from_millis(millis.try_into().unwrap_or(0))
     }
-}
-
-pub(super) fn earliest(a: Option<Instant>, b: Option<Instant>) -> Option<Instant> {
-    a.into_iter().chain(b).min()
 }

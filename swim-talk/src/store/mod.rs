@@ -25,6 +25,7 @@ use swim_core::{Epoch, Instant, MemberId, Name, RegisterError, State};
 
 use crate::calls::Calls;
 use crate::context::{Context, Moment};
+use crate::deadline::earliest;
 use crate::header::{Intent, STORE_TOPIC as TOPIC};
 use crate::inbox::SubscribeOptions;
 use crate::message::{Delivery, InboxId};
@@ -34,7 +35,7 @@ use crate::responder::Responder;
 use crate::stats::count;
 use crate::store::carriers::Received;
 use crate::store::copies::{Applied, Comparison, Copies};
-use crate::store::copy::{Input, Provenance, RunEpoch, earliest};
+use crate::store::copy::{Input, Provenance, RunEpoch};
 use crate::store::fetch::{Fetched, Fetcher};
 use crate::store::handoff::{Handoff, Wanted};
 use crate::store::offers::Offers;
