@@ -35,7 +35,7 @@ use smol::stream::StreamExt;
 use smol::{Timer, channel};
 
 use super::member::{Binding, Member, PAUSE, Text, on};
-use super::process::{Cell, MEMBER, PEER, Peer, Process, config, patiently, start_peer};
+use super::process::{Cell, MEMBER, PEER, Pause, Peer, Process, config, patiently, start_peer};
 use super::{Expected, Group};
 use crate::messages::eventually;
 use crate::timeout::TIMEOUT;
@@ -49,22 +49,19 @@ pub(super) const GROUP: Group = Group {
     observe,
 };
 
-static NEWS: Text = Text::new("news");
+pub(super) static NEWS: Text = Text::new("news");
 static WORK: Text = Text::new("work");
 static PEER_ROWS: Text = Text::new("rows");
 
-const MESSAGES: usize = 20;
-/// Twice the time for which the members of a shared runtime wait for a response.
-const SEED_DELAY: Duration = Duration::from_millis(600);
+pub(super) const MESSAGES: usize = 20;
 const HANDLER_TIME: Duration = Duration::from_millis(250);
 const LOCK: &str = "leader";
+pub(super) const MAY_NOT_LEAVE: &str = "The process can exit without leaving, as in a crash.";
 
 fn expected(Cell { subject: ending, case: load, binding, .. }: Cell) -> Expected {
     Expected::Limit(match (ending, binding, load) {
         ("leave" | "drop" | "cancel", ..) | (.., "stream") => return Expected::Passes,
-        ("sigterm" | "panic", ..) | (_, Binding::Smol, _) => {
-            "The process can exit without leaving, as in a crash."
-        }
+        ("sigterm" | "panic", ..) | (_, Binding::Smol, _) => MAY_NOT_LEAVE,
         (_, Binding::Std, "lock") => {
             "A handle, store or lease in a handler or another thread prevents the leave."
         }
@@ -93,7 +90,10 @@ async fn program(Cell { subject: ending, case: load, binding, .. }: Cell) {
     store = (load == "store")
         .then(|| on!(&member, handle => handle.store(StoreConfig::new())).expect("it opens"));
     let held = match load {
-        "messages" | "store" => publish(&member).await,
+        "messages" | "store" => {
+            publish(&member).await;
+            Box::new(())
+        }
         "late-seed" => {
             on!(&member, handle => handle.tell(Dest::All, &NEWS, &String::new())).expect("it waits");
             Box::new(())
@@ -153,12 +153,11 @@ async fn cancel(held: Held, member: Member) {
     task.abort();
 }
 
-async fn publish(member: &Member) -> Held {
+pub(super) async fn publish(member: &Member) {
     member.join().await;
     for _ in 0..MESSAGES {
         assert_eq!(on!(member, handle => await handle.publish(&NEWS, &"x".repeat(100_000))), Ok(1));
     }
-    Box::new(())
 }
 
 async fn start_handler(member: &Member, upgrades: bool) -> Held {
@@ -244,17 +243,7 @@ fn observe(cell: Cell, is_promised: bool) {
             }
         }
         "late-seed" => {
-            let ((block, blocked), (release, released)) = (mpsc::channel(), mpsc::channel());
-            let seed = peer.clone();
-            thread::spawn(move || {
-                seed.with(|_, _| {
-                    block.send(()).expect("the test waits");
-                    if released.recv_timeout(TIMEOUT).is_ok() {
-                        thread::park_timeout(SEED_DELAY);
-                    }
-                });
-            });
-            blocked.recv_timeout(TIMEOUT).expect("the seed is busy");
+            let pause = Pause::begin(&peer);
             let _process = end(cell, &peer, |process| {
                 // The others do not learn of the panic, or deliver the message.
                 if cell.subject == "panic"
@@ -262,7 +251,7 @@ fn observe(cell: Cell, is_promised: bool) {
                 {
                     process.expect("a panic has ended this member before all had arrived");
                 }
-                release.send(()).expect("the seed waits");
+                pause.end_late();
             });
             if is_promised {
                 expect_messages(&mut news, 1);
@@ -331,13 +320,13 @@ fn end(cell: Cell, peer: &Peer, on_ending: impl FnOnce(&Process)) -> Process {
     process
 }
 
-fn expect_messages(news: &mut Subscription<String>, count: usize) {
+pub(super) fn expect_messages(news: &mut Subscription<String>, count: usize) {
     for number in 0..count {
         let is_message = matches!(news.next_timeout(TIMEOUT), Some(TypedDelivery::Message { .. }));
         assert!(is_message, "{number} of {count} messages have arrived");
     }
 }
 
-fn expect_leave(peer: &Peer) {
+pub(super) fn expect_leave(peer: &Peer) {
     eventually(|| peer.with_node(|node| node.member(MEMBER).is_some_and(|it| it.state() == State::Left)));
 }

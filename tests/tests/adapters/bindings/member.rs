@@ -27,6 +27,9 @@ type Handler = Arc<dyn Fn(String) -> Handling + Send + Sync>;
 /// Interval for conditions that no event announces.
 pub(super) const PAUSE: Duration = Duration::from_millis(10);
 
+/// Number of requests that `serve` and `serve_many` handle concurrently.
+pub(super) const CONCURRENCY: usize = 4;
+
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Binding {
     TokioMultiThread,
@@ -97,12 +100,21 @@ pub(super) use on;
 impl Member {
     /// Returns the member, and its events in words. Running handlers get `leave_time` at a leave.
     pub(super) fn start(binding: Binding, config: Config, leave_time: Duration) -> (Self, Items<String>) {
+        Self::start_with_seed(binding, config, leave_time, &seed())
+    }
+
+    pub(super) fn start_with_seed(
+        binding: Binding,
+        config: Config,
+        leave_time: Duration,
+        seed: &str,
+    ) -> (Self, Items<String>) {
         let mut messages = TalkConfig::default();
         messages.leave_time = leave_time;
         macro_rules! start {
             ($adapter:ident) => {{
                 let member = $adapter::talk::member(CLUSTER, MEMBER, key()).config(config).messages(messages);
-                member.bind("127.0.0.1:0").join(seed()).spawn().expect("it starts")
+                member.bind("127.0.0.1:0").join(seed).spawn().expect("it starts")
             }};
         }
         let (handle, events) = match binding {
@@ -167,11 +179,11 @@ impl Member {
         let handler: Handler = Arc::new(move |value| Box::pin(handler(value)));
         let member = self.downgrade();
         match (self, way) {
-            (Self::Async(handle), "serve") => {
-                Service::Task(handle.serve(topic, 4, move |value, _| handler(value)).expect("it serves"))
-            }
+            (Self::Async(handle), "serve") => Service::Task(
+                handle.serve(topic, CONCURRENCY, move |value, _| handler(value)).expect("it serves"),
+            ),
             (Self::Async(handle), "serve_many") => {
-                let task = handle.serve_many(topic, 4, move |value, mut sender| {
+                let task = handle.serve_many(topic, CONCURRENCY, move |value, mut sender| {
                     let handling = handler(value);
                     async move { sender.send(&handling.await?).await }
                 });
@@ -179,11 +191,11 @@ impl Member {
             }
             (Self::Blocking(handle), "serve") => {
                 let handler = move |value, request| member.block_on(handler(value), &request);
-                handle.serve(topic, 4, handler).expect("it serves");
+                handle.serve(topic, CONCURRENCY, handler).expect("it serves");
                 Service::Threads(handle.downgrade(), topic)
             }
             (Self::Blocking(handle), "serve_many") => {
-                let serving = handle.serve_many(topic, 4, move |value, mut sender| {
+                let serving = handle.serve_many(topic, CONCURRENCY, move |value, mut sender| {
                     sender.send(&member.block_on(handler(value), &sender.request())?)
                 });
                 serving.expect("it serves");

@@ -1,12 +1,14 @@
-//! One table of cases on each binding: the ways to end a member, to serve, and to read a stream.
+//! One table of cases on each binding: the ways to end a member, to serve, to write, and to read a stream.
 //!
 //! Each cell starts this test program again as the member under test, and observes it from a peer. A cell with a *limit*
 //! quotes the manual, and checks only what is promised despite that.
 
 mod endings;
+mod history;
 mod member;
 mod process;
 mod serving;
+mod stores;
 mod streams;
 
 use std::fs;
@@ -33,13 +35,15 @@ struct Group {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Expected {
     Passes,
+    /// After a timeout of seconds, so the quick depth skips it.
+    PassesSlowly,
     /// With its sentence of the manual.
     Limit(&'static str),
     /// The binding does not have this function.
     Absent,
 }
 
-const GROUPS: [Group; 3] = [endings::GROUP, serving::GROUP, streams::GROUP];
+const GROUPS: [Group; 5] = [endings::GROUP, history::GROUP, serving::GROUP, stores::GROUP, streams::GROUP];
 
 pub(crate) fn trials() -> Vec<Trial> {
     let mut trials = Vec::new();
@@ -49,6 +53,7 @@ pub(crate) fn trials() -> Vec<Trial> {
             let title = format!("bindings::{cell}");
             match expected {
                 Expected::Passes => trials.push(tests::trial(title, move || observe(cell, true))),
+                Expected::PassesSlowly => trials.push(tests::full_trial(title, move || observe(cell, true))),
                 Expected::Limit(_) => trials.push(tests::full_trial(title, move || observe(cell, false))),
                 Expected::Absent => {}
             }
@@ -77,7 +82,7 @@ fn table() -> (String, Vec<&'static str>) {
         lines.push(format!("|---|---|{}", "---|".repeat(Binding::ALL.len())));
         for row in group.rows() {
             let cells = row.map(|cell| match (group.expected)(cell) {
-                Expected::Passes => "yes".into(),
+                Expected::Passes | Expected::PassesSlowly => "yes".into(),
                 Expected::Limit(limit) => {
                     page::remember(&mut limits, limit);
                     format!("limit {}", 1 + limits.iter().take_while(|&&known| known != limit).count())

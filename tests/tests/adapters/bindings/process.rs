@@ -5,6 +5,7 @@ use std::net::Ipv4Addr;
 use std::pin::Pin;
 use std::process::{self, Child, Command, ExitStatus, Stdio};
 use std::sync::{LazyLock, mpsc};
+use std::time::Duration;
 use std::{env, fmt, thread};
 
 use adapter_std::talk::{CallOptions, Talk};
@@ -58,6 +59,35 @@ pub(super) fn patiently() -> CallOptions {
 pub(super) fn start_peer() -> Peer {
     let peer = adapter_std::talk::member(CLUSTER, PEER, key()).config(config());
     peer.bind(tests::bind_addr(Ipv4Addr::LOCALHOST)).spawn().expect("it starts").0
+}
+
+/// Keeps a peer from responding, until this is dropped.
+pub(super) struct Pause(mpsc::Sender<()>);
+
+impl Pause {
+    /// Twice the time for which the members of a shared runtime wait for a response.
+    const DELAY: Duration = Duration::from_millis(600);
+
+    pub(super) fn begin(peer: &Peer) -> Self {
+        let ((block, blocked), (release, released)) = (mpsc::channel(), mpsc::channel());
+        let peer = peer.clone();
+        thread::spawn(move || {
+            peer.with(|_, _| {
+                block.send(()).expect("the test waits");
+                // Longer than the test waits for a process, which must not exit because the peer is back.
+                if released.recv_timeout(2 * TIMEOUT).is_ok() {
+                    thread::park_timeout(Self::DELAY);
+                }
+            });
+        });
+        blocked.recv_timeout(TIMEOUT).expect("the peer is busy");
+        Self(release)
+    }
+
+    /// Lets the peer respond once a member that barely waits has given up. Returns immediately.
+    pub(super) fn end_late(&self) {
+        self.0.send(()).expect("the peer waits");
+    }
 }
 
 /// The test's side of a process. Dropping it kills the process.
