@@ -5,6 +5,7 @@ Its first line is its address. It prints a line for each step that the test wait
 
 import asyncio
 import inspect
+import logging
 import os
 import signal
 import sys
@@ -41,7 +42,7 @@ is_ending = threading.Event()
 
 
 def send(cluster):
-    if CASE in ("messages", "late-seed"):
+    if CASE in ("messages", "late-seed", "busy-peer"):
         for message in MESSAGES:
             cluster.tell("data", message, to="observer")
     is_ending.set()
@@ -173,6 +174,98 @@ async def call(function, *arguments, **options):
         return await asyncio.to_thread(function, *arguments, **options)
     result = function(*arguments, **options)
     return await result if inspect.isawaitable(result) else result
+
+
+# Histories. ROW is what the program does besides sending, before it exits without a block or a completed leave.
+
+
+class SendsAtExit(logging.Handler):
+    """`logging` registers its `atexit` function before swim does, so that function runs later."""
+
+    def __init__(self, cluster):
+        super().__init__()
+        self.cluster = cluster
+
+    def flush(self):
+        try:
+            send(self.cluster)
+        except swim.Unanswered:
+            say("refused")
+
+
+async def run_history():
+    cluster = await call(start)
+    if ROW == "loss":
+        # It is accepted because the seed is still paused. The next flush reports it as lost.
+        cluster.tell("data", b"", to="nobody")
+    say(cluster.address)
+    await call(cluster.joined, 3, timeout=PATIENCE)
+    await call(cluster.reading, "data", timeout=PATIENCE)
+    match ROW:
+        case "helper":
+            helper = await call(start, "helper", [])
+            await call(helper.leave)
+        case "invalid-leave":
+            with suppress(ValueError):
+                await call(cluster.leave, -1)
+    say("ready")
+    await asyncio.to_thread(input)
+    if ROW not in ("loss", "atexit"):
+        send(cluster)
+    if ROW in ("abandoned-leave", "unfinished-leave"):
+        leave = asyncio.create_task(cluster.leave(10 * PATIENCE))
+        await asyncio.sleep(0)
+        if ROW == "abandoned-leave":
+            leave.cancel()
+            await asyncio.wait([leave])
+    return cluster
+
+
+def end_after_history():
+    async def start_earlier():
+        return await start("earlier", [])
+
+    global earlier, member
+    if ROW == "second-runtime":
+        earlier = asyncio.run(start_earlier())
+    # Unlike `asyncio.run`, this stops the event loop without waiting for its other tasks.
+    run = asyncio.new_event_loop().run_until_complete if ROW == "unfinished-leave" else asyncio.run
+    member = run(run_history())
+    if ROW == "loss":
+        if BINDING == "blocking":
+            with suppress(swim.Unanswered):
+                member.flush()
+        send(member)
+    if ROW == "atexit":
+        logging.getLogger("application").addHandler(SendsAtExit(member))
+
+
+# Stores. ROW changes a key from before a restart, which the new store does not have. CASE confirms the change.
+
+
+async def run_store():
+    earlier = await call(start)
+    say(earlier.address)
+    earlier.store()["key"] = "earlier"
+    assert await call(earlier.leave, PATIENCE)
+    cluster = await call(start)
+    store = cluster.store()
+    match ROW:
+        case "set":
+            store["key"] = "later"
+        case "update":
+            store.update(key="later")
+        case "write":
+            store.write(remove="key")
+        case "pop":
+            store.pop("key", None)
+        case "clear":
+            store.clear()
+    if CASE == "flush":
+        await call(cluster.flush, timeout=PATIENCE)
+    else:
+        assert await call(cluster.leave, PATIENCE)
+    os._exit(0)
 
 
 # Services. ROW is the kind of handler. The request selects what it does.
@@ -385,6 +478,10 @@ if CASE in ("nested-error", "panic", "cancellation", "second-serve"):
     asyncio.run(run_service())
 elif CASE in ("end", "reports-drops", "two-waiters"):
     asyncio.run(run_stream())
+elif CASE in ("flush", "leave"):
+    asyncio.run(run_store())
+elif CASE == "busy-peer":
+    end_after_history()
 elif BINDING == "asyncio":
     asyncio.run(end_with_asyncio())
 else:

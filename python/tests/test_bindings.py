@@ -8,7 +8,7 @@ import asyncio
 import os
 import signal
 import sys
-from contextlib import asynccontextmanager, suppress
+from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from itertools import product
 from pathlib import Path
 from typing import NamedTuple
@@ -25,11 +25,20 @@ AT_ONCE = 12
 BINDINGS = ["asyncio", "blocking"]
 ENDINGS = ["leave", "drop", "main", "cancel", "sigterm", "panic"]
 LOADS = ["messages", "late-seed", "handler", "stream", "lock"]
+HISTORIES = ["helper", "second-runtime", "abandoned-leave", "unfinished-leave", "invalid-leave", "loss", "atexit"]
+WRITES = ["set", "update", "write", "pop", "clear"]
 HANDLERS = ["async-function", "function", "async-generator", "generator", "methods"]
 ANSWERS = ["nested-error", "panic", "cancellation", "second-serve"]
 STREAMS = ["ask_many", "subscribe", "events", "watch", "watch_store", "watch_state", "watch_states"]
 READS = ["end", "reports-drops", "two-waiters"]
-SECTIONS = {"ending": (ENDINGS, LOADS), "serving": (HANDLERS, ANSWERS), "stream": (STREAMS, READS)}
+SECTIONS = {
+    "ending": (ENDINGS, LOADS),
+    "history": (HISTORIES, ["busy-peer"]),
+    "serving": (HANDLERS, ANSWERS),
+    "store": (WRITES, ["flush", "leave"]),
+    "stream": (STREAMS, READS),
+}
+ONLY_ASYNCIO = ["second-runtime", "abandoned-leave", "unfinished-leave"]
 
 
 class Cell(NamedTuple):
@@ -45,6 +54,7 @@ CELLS = [
     for row in rows
     for case in cases
     for binding in BINDINGS
+    if binding == "asyncio" or row not in ONLY_ASYNCIO
 ]
 
 
@@ -55,6 +65,10 @@ def limit_of(cell):
             return "When `main` returns, `asyncio.run` cancels running handlers, and their callers get `swim.Refused`."
         case Cell("ending", "leave", "lock", "blocking"):
             return "A lock that a thread holds during the leave stays taken until its lease expires."
+        case Cell("history", "abandoned-leave"):
+            return "Exit does not wait for a cancelled `leave()`."
+        case Cell("history", "atexit", _, "blocking"):
+            return "A blocking member outside a `with` block leaves at `atexit`"
         case Cell("serving", "function", "cancellation"):
             return "Cancelling a call's task cancels its handler, but a function in a thread runs to its end."
         case Cell("stream", _, "two-waiters"):
@@ -89,8 +103,8 @@ class Play:
         self.process = process
 
     @asynccontextmanager
-    async def observer(self, **options):
-        start = swim.member("tests", "observer", key=self.key, bind="127.0.0.1:0", preset="local", **options)
+    async def observer(self, name="observer", **options):
+        start = swim.member("tests", name, key=self.key, bind="127.0.0.1:0", preset="local", **options)
         async with start as observer:
             try:
                 yield observer
@@ -107,8 +121,12 @@ class Play:
                 await self.end_with_messages()
             case Cell("ending"):
                 await self.end_with_work()
+            case Cell("history"):
+                await self.end_after_history()
             case Cell("serving"):
                 await self.serve()
+            case Cell("store"):
+                await self.write()
             case Cell("stream"):
                 await self.read()
 
@@ -167,10 +185,40 @@ class Play:
                 else:
                     assert isinstance(last.error, swim.Refused if case == "handler" else swim.Refused | swim.Unanswered)
                     assert last.error.may_have_run
-            async for event in observer.events():
-                if event.member == "subject" and event.kind in ("left", "failed", "exited"):
-                    assert event.kind == "left"
-                    break
+            await expect_leave(observer)
+
+    async def end_after_history(self):
+        is_promised = not limit_of(self.cell)
+        async with AsyncExitStack() as stack:
+            receiver = await stack.enter_async_context(self.process(sys.executable, "-c", RECEIVER, self.key))
+            receiver.process.send_signal(signal.SIGSTOP)
+            subject = await stack.enter_async_context(self.subject(receiver.address))
+            receiver.process.send_signal(signal.SIGCONT)
+            # It sees the leave even if the receiver stays paused.
+            witness = await stack.enter_async_context(self.observer("witness", join=[receiver.address]))
+            await witness.joined(3)
+            await skip_warnings(subject, "ready")
+            receiver.process.send_signal(signal.SIGSTOP)
+            subject.command("end")
+            line = await skip_warnings(subject, "ending", "refused")
+            # A message that comes too late for the leave must not be lost silently.
+            assert line == ("refused" if self.cell.row == "atexit" and not is_promised else "ending")
+            if is_promised:
+                await asyncio.sleep(0.5)  # a program that does not wait has exited by then
+                receiver.process.send_signal(signal.SIGCONT)
+            output = (await subject.process.stdout.read()).decode()
+            assert await subject.process.wait() == 0, output
+            await expect_leave(witness)
+            if is_promised:
+                await expect(receiver, "left")
+                await expect(receiver, str(list(range(10))))
+
+    async def write(self):
+        async with self.observer() as observer:
+            observer.store()
+            async with self.subject(observer.address) as subject:
+                await self.check_exit(subject)
+            assert observer.store_of("subject") == ({"key": b"later"} if self.cell.row in ("set", "update") else {})
 
     async def serve(self):
         _, row, case, _ = self.cell
@@ -236,6 +284,22 @@ async def expect(peer, line):
         raise AssertionError(f"expected {line!r}, but the program has printed: {printed}")
 
 
+async def skip_warnings(peer, *expected):
+    """Return the next line that is one of these."""
+    skipped = []
+    while (line := await peer.read()) not in expected:
+        skipped.append(line)
+        assert line or not peer.process.stdout.at_eof(), "\n".join(skipped)
+    return line
+
+
+async def expect_leave(observer):
+    async for event in observer.events():
+        if event.member == "subject" and event.kind in ("left", "failed", "exited"):
+            assert event.kind == "left"
+            break
+
+
 @pytest.fixture(scope="module")
 def errors(request, tmp_path_factory, process):
     """Run the selected cells concurrently, and return the exception of each, or `None`."""
@@ -273,11 +337,14 @@ HEADER = """\
 The cases of the bindings, in Python. Generated by `UPDATE=1 pytest tests/test_bindings.py`.
 `drop` is the end of a `with` block, `main` a member without one, and `panic` an uncaught exception.
 `cancel` is a cancelled task after which `main` returns, and Ctrl-C in a blocking program.
+After a `history`, `main` returns. A `store` row changes a key from before a restart. `subject.py` has the details.
 """
 
 
 def test_the_file_has_the_table():
     def result(cell):
+        if cell not in CELLS:
+            return "-"
         return f"limit {limits().index(limit) + 1}" if (limit := limit_of(cell)) else "yes"
 
     lines = [HEADER]
