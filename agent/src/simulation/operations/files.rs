@@ -96,18 +96,21 @@ pub(super) struct SettingsFile {
     /// Number of bans before the identity, if the host has one.
     pub(super) identity: Option<u8>,
     requires_identity: bool,
+    pub(super) line_end: &'static str,
 }
 
 impl SettingsFile {
-    pub(super) fn new(host: usize, folder: &Path, has_identity: bool) -> Self {
+    pub(super) fn new(host: usize, folder: &Path, has_identity: bool, fixed_tags: usize) -> Self {
+        let fixed = (0..fixed_tags).map(|number| (format!("fixed-{number}"), "x".into()));
         Self {
             host,
             state: folder.join(name(host)),
-            tags: [(ROLE.into(), "web".into())].into(),
+            tags: fixed.chain([(ROLE.into(), "web".into())]).collect(),
             has_check: false,
             keys: &[0, 1],
             identity: has_identity.then_some(0),
             requires_identity: has_identity,
+            line_end: "\n",
         }
     }
 
@@ -167,10 +170,10 @@ impl SettingsFile {
             );
         }
         if self.has_check {
-            text.push_str("[[service]]\nname = 'web'\nport = 7070\ncheck = 'true'\n");
+            text.push_str("[[service]]\nname = 'web'\nport = 7070\ncheck = '''\ncd /\ntrue\n'''\n");
         }
         let file = self.state.with_extension("toml");
-        fs::write(&file, text).expect("a file");
+        fs::write(&file, text.replace('\n', self.line_end)).expect("a file");
         Source::new(&Options::default(), Some(&file)).load_node()
     }
 }

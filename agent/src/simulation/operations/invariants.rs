@@ -9,11 +9,15 @@ use swim_core::Node;
 use super::process::{Lent, Process};
 use super::world::World;
 use super::{MODE, ROLE, Stop};
-use crate::config::Settings;
+use crate::clock::today;
+use crate::commands::check::cluster::ClusterView;
+use crate::config::{Settings, all_settings};
+use crate::control::members;
 use crate::credentials::fingerprints;
 use crate::files::with_suffix;
 use crate::problem::Problem;
 use crate::registers::is_tag;
+use crate::reports::messages::UserEvent;
 use crate::simulation::{addr, name};
 use crate::trouble::TroubleKind;
 
@@ -103,6 +107,18 @@ impl World<'_> {
 }
 
 impl World<'_> {
+    /// Checks that the host's file gives the same settings after an editor on Windows has saved it.
+    pub(super) fn check_line_ends(&self, host: usize) -> Result<(), String> {
+        let mut file = self.hosts[host].file.clone();
+        file.line_end = "\r\n";
+        let saved = file.load(self.credentials, None).map_err(|why| why.to_string())?;
+        for setting in all_settings() {
+            let [found, expected] = [&saved, &self.process(host).settings].map(setting.show);
+            expect_equal(&format!("with CRLF, {} is", setting.key), &found, &expected)?;
+        }
+        Ok(())
+    }
+
     /// Checks the tag that a command has just set, and its channel.
     pub(super) fn check_mode(&self, host: usize, value: &str) -> Result<(), String> {
         let (node, value) = (self.node(host), Some(value.as_bytes()));
@@ -121,8 +137,11 @@ impl World<'_> {
             let troubles = self.process(host).troubles.iter();
             let failed =
                 troubles.filter(|it| it.kind == TroubleKind::Failed).map(|it| it.member.clone()).collect();
+            expect_equal(&format!("n{host} loses reports"), &self.process(host).lost_reports, &0)?;
             self.check_alerts(host, &failed)?;
+            self.check_maintenances(host)?;
             self.check_scripts(host, &failed)?;
+            self.check_user_events(host)?;
         }
         Ok(())
     }
@@ -144,16 +163,66 @@ impl World<'_> {
         if !outage.witnesses.contains(&host) {
             return None;
         }
-        if outage.stop == Stop::Leave || outage.is_removed || outage.is_banned || member.is_in_maintenance {
+        if outage.stop == Stop::Leave || outage.is_removed || outage.is_banned || member.maintenance.is_some()
+        {
             return Some(false);
         }
         let maintainers = member.maintainers.iter().filter(|(by, _)| self.hosts[**by].outage.is_none());
-        match maintainers.map(|(_, is_current)| *is_current).max() {
+        match maintainers.map(|(_, maintainer)| maintainer.is_current).max() {
             None => Some(true),
             Some(true) => Some(false),
             // See docs/known-issues.md: the host that began the maintenance was down while the member ran.
             Some(false) => None,
         }
+    }
+
+    /// Checks the list of `swim maintenance`, which `off --member` also reads to find one that remains.
+    fn check_maintenances(&self, host: usize) -> Result<(), String> {
+        let members = members::all(self.node(host), &self.process(host).departures, self.now());
+        let cluster = ClusterView::new(members, today());
+        let listed = cluster.in_maintenance();
+        for (number, member) in self.hosts.iter().enumerate() {
+            let mut days = member.maintenance;
+            if let Some(outage) = &member.outage {
+                // `--member` is only for a member that the node lists as failed.
+                let is_failure = outage.stop != Stop::Leave && !outage.is_removed && !outage.is_banned;
+                if !is_failure
+                    || !outage.witnesses.contains(&host)
+                    || self.should_alert(host, number).is_none()
+                {
+                    continue;
+                }
+                let maintainers =
+                    member.maintainers.iter().filter(|(by, _)| self.hosts[**by].outage.is_none());
+                days = days.max(maintainers.map(|(_, maintainer)| maintainer.days).max());
+            }
+            let found = listed.get(&*name(number)).map(|maintenance| maintenance.reason.clone());
+            let what = format!("n{host} lists n{number} in maintenance for days");
+            expect_equal(&what, &found, &days.map(|days| days.to_string()))?;
+        }
+        Ok(())
+    }
+
+    fn check_user_events(&self, host: usize) -> Result<(), String> {
+        let Process { script, quick_script, .. } = self.process(host);
+        let due = &self.hosts[host].due_user_events;
+        let names: BTreeSet<_> = due.iter().map(|event| &event.name).collect();
+        for name in names {
+            // Events of different names can overtake each other.
+            let times = |events: &[UserEvent], is_wanted: &dyn Fn(&UserEvent) -> bool| -> Vec<u64> {
+                events.iter().filter(|it| it.name == *name && is_wanted(it)).map(|it| it.time).collect()
+            };
+            let all = times(due, &|_| true);
+            let what = format!("a quick script on n{host} runs for {name} at");
+            expect_equal(&what, &times(&quick_script.user_events, &|_| true), &all)?;
+            if script.is_idle() {
+                // In the queue of a slow script, an event also replaces those of earlier bursts.
+                let is_kept = |event: &UserEvent| !event.coalesce || all.last() == Some(&event.time);
+                let what = format!("a script on n{host} runs for {name} at");
+                expect_equal(&what, &times(&script.user_events, &is_kept), &times(due, &is_kept))?;
+            }
+        }
+        Ok(())
     }
 
     fn check_scripts(&self, host: usize, failed: &BTreeSet<String>) -> Result<(), String> {

@@ -5,6 +5,10 @@
 //! | a reload equals a restart | both give the same tags, services, keys and requirements; a refused reload changes nothing |
 //! | a member that has rejoined is like one that never went | its next failure alerts |
 //! | a script ends with the true table | also a slow one, which sees the order that a quick one sees |
+//! | a script gets each user event | unless a later one of its name replaces it, whatever other names are sent |
+//! | a node loses no report | also at the join of a cluster with many tags |
+//! | the list of maintenances is true | it has the latest end of those that cover a member |
+//! | line ends do not matter | a settings file with CRLF gives the same settings |
 //!
 //! A failure prints its seed, and the shortest sequence that still fails. `SEQUENCES` overrides the number of seeds:
 //!
@@ -55,10 +59,16 @@ enum Action {
     ForceLeave {
         prune: bool,
     },
-    /// `swim maintenance --member` for this host, on the next one that runs.
-    MaintenanceOf(bool),
-    /// `swim maintenance` on this host.
-    Maintenance(bool),
+    /// `swim maintenance --member` for this host, or `off` without days.
+    MaintenanceOf {
+        /// Selects one of the hosts that run.
+        by: usize,
+        days: Option<u8>,
+    },
+    /// `swim maintenance` on this host for a number of days, or `off`.
+    Maintenance(Option<u8>),
+    /// `swim event` several times in one burst: each name, and whether it may be coalesced.
+    Events([(&'static str, bool); 5]),
     Ban,
     Handlers(Pace),
 }
@@ -90,6 +100,8 @@ struct Sequence {
     seed: u64,
     hosts: usize,
     has_identities: bool,
+    /// Number of further tags of each host, which no action changes.
+    fixed_tags: usize,
     steps: Vec<Step>,
 }
 
@@ -97,23 +109,27 @@ impl Sequence {
     /// Each sequence has few kinds of actions, mostly for one host, so that they meet often.
     fn random(seed: u64) -> Self {
         let mut rng = Rng::new(Seed::from(seed));
-        let subjects: Vec<_> = (0..=rng.index(2)).map(|_| rng.index(8)).collect();
-        let hosts = if rng.chance(0.2) { 4 } else { 3 };
+        let subjects: Vec<_> = (0..=rng.index(2)).map(|_| rng.index(10)).collect();
+        // A join then brings over 600 reports at once. Such a sequence takes as long as dozens of others.
+        let is_large = rng.chance(0.01);
+        let (hosts, fixed_tags) = if is_large { (12, 52) } else { (3 + usize::from(rng.chance(0.2)), 0) };
         let mut steps = Vec::new();
         for _ in 0..rng.number(4..=10) {
             let subject = subjects[rng.index(subjects.len())];
-            let is_spread = subject == 7 || rng.chance(0.15);
+            // A channel has several writers, and scripts see all members.
+            let is_spread = subject == 7 || rng.chance(if subject == 1 { 0.4 } else { 0.15 });
             let host = if is_spread { rng.index(hosts) } else { 0 };
             steps.extend(random_actions(&mut rng, subject).into_iter().map(|action| (host, action)));
         }
         if subjects.contains(&7) {
             steps.insert(0, (0, Action::Handlers([Pace::Slow, Pace::Hung][rng.index(2)])));
         }
-        Self { seed, hosts, has_identities: subjects.iter().any(|subject| [4, 6].contains(subject)), steps }
+        let has_identities = subjects.iter().any(|subject| [4, 6].contains(subject));
+        Self { seed, hosts, has_identities, fixed_tags, steps }
     }
 
     fn play(&self, credentials: &Credentials) -> Result<(), String> {
-        let mut world = World::new(self.seed, self.hosts, self.has_identities, credentials)?;
+        let mut world = World::new(self, credentials)?;
         for &(host, action) in &self.steps {
             world.step(host, action)?;
         }
@@ -145,6 +161,11 @@ fn random_actions(rng: &mut Rng, subject: usize) -> Vec<Action> {
     let removed_pause = Stop::RemovedPause { prune: !is_on };
     let stops = [Stop::Leave, Stop::Kill, Stop::Kill, Stop::PowerOff, Stop::Pause, removed_pause];
     let (stop, kill) = (Action::Stop(stops[rng.index(stops.len())]), Action::Stop(Stop::Kill));
+    let days = [1, 2, 3][rng.index(3)];
+    let by = rng.index(3);
+    let maintenance_of = |is_on: bool| MaintenanceOf { by, days: is_on.then_some(days) };
+    let pace = Action::Handlers([Pace::Quick, Pace::Slow, Pace::Hung][rng.index(3)]);
+    let events = Action::Events([(); 5].map(|()| (["deploy", "order"][rng.index(2)], rng.chance(0.7))));
     let edit = |key, value| Action::Edit(Edit::Tag(key, value));
     let choices: &[&[Action]] = match subject {
         0 => &[
@@ -181,23 +202,26 @@ fn random_actions(rng: &mut Rng, subject: usize) -> Vec<Action> {
         5 => &[
             &[stop],
             &[stop, ForceLeave { prune: !is_on }],
-            &[stop, MaintenanceOf(true)],
-            &[MaintenanceOf(is_on)],
-            &[Maintenance(!is_on)],
+            &[stop, maintenance_of(true)],
+            &[maintenance_of(is_on)],
+            &[Maintenance((!is_on).then_some(days))],
             &[Start],
             &[Start],
             &[Start],
         ],
         6 => &[&[Ban], &[stop], &[ForceLeave { prune: !is_on }], &[Start], &[Start]],
-        _ => &[
-            &[Set(ROLE, role)],
-            &[Set(ROLE, role)],
-            &[Set(ROLE, role)],
-            &[kill],
-            &[stop],
+        7 => {
+            &[&[Set(ROLE, role)], &[Set(ROLE, role)], &[Set(ROLE, role)], &[kill], &[stop], &[Start], &[pace]]
+        }
+        8 => &[
+            &[Maintenance(Some(days))],
+            &[kill, maintenance_of(true)],
+            &[kill, maintenance_of(true)],
+            &[maintenance_of(is_on)],
+            &[maintenance_of(false)],
             &[Start],
-            &[Action::Handlers([Pace::Quick, Pace::Slow, Pace::Hung][rng.index(3)])],
         ],
+        _ => &[&[events], &[events], &[events], &[pace], &[Start]],
     };
     choices[rng.index(choices.len())].to_vec()
 }
@@ -234,7 +258,7 @@ fn play(actions: &[Action]) {
 
 #[track_caller]
 fn play_steps(steps: Vec<Step>) {
-    let sequence = Sequence { seed: 1, hosts: 3, has_identities: true, steps };
+    let sequence = Sequence { seed: 1, hosts: 3, has_identities: true, fixed_tags: 0, steps };
     assert_eq!(sequence.play(&Credentials::new()), Ok(()));
 }
 
@@ -262,7 +286,7 @@ fn a_script_sees_the_removal_of_a_member_that_failed_before_its_node_started() {
 #[test]
 fn the_maintenance_of_a_failed_member_covers_only_that_failure() {
     let kill = Action::Stop(Stop::Kill);
-    play(&[kill, Action::MaintenanceOf(true), Action::Start, kill]);
+    play(&[kill, Action::MaintenanceOf { by: 0, days: Some(1) }, Action::Start, kill]);
 }
 
 #[test]

@@ -22,8 +22,9 @@ use crate::overrides::Overrides;
 use crate::problem::Problem;
 use crate::registers::ServiceStatus;
 use crate::reports::members::MemberReports;
+use crate::reports::messages::UserEvent;
 use crate::reports::output::Output;
-use crate::reports::{Membership, Report};
+use crate::reports::{Feed, Membership, Report};
 use crate::run::reload;
 use crate::run::start::{RestoredNode, validate};
 use crate::run::status::TroubleEvents;
@@ -78,6 +79,10 @@ pub(super) struct Process {
     /// Runs at once, whatever the pace of the other scripts.
     pub(super) quick_script: Script,
     pub(super) alert_script: Script,
+    /// Number of reports that were lost on their way to the coalescer.
+    pub(super) lost_reports: u64,
+    feed: Feed,
+    reports: Arc<Queue<Report>>,
     members: MemberReports,
     evidence: Evidence,
     trouble_events: TroubleEvents,
@@ -101,7 +106,7 @@ impl Process {
         let initial = InitialState { config, local, keyring, seed, now, snapshot: None };
         let RestoredNode { node, state, overrides, .. } =
             RestoredNode::open(&settings, initial, addr, &OUTPUT)?;
-        let events = Hub::default();
+        let (feed, events) = (Feed::default(), Hub::default());
         let process = Self {
             settings,
             state: state.expect("each host has a state file"),
@@ -111,6 +116,9 @@ impl Process {
             script: Script::new(&events, "*,member-banned"),
             quick_script: Script::new(&events, "*,member-banned"),
             alert_script: Script::new(&events, "trouble:failed"),
+            lost_reports: 0,
+            reports: feed.subscribe(),
+            feed,
             members: MemberReports::default(),
             evidence: Evidence::default(),
             trouble_events: TroubleEvents::default(),
@@ -139,13 +147,37 @@ impl Process {
         let reports = self.members.handle_event(node, &self.departures, event);
         node.with_node(|known| self.evidence.handle_fact(node.now, known, &event.fact));
         for report in reports {
-            self.report(node.now, report);
+            self.report(report);
         }
     }
 
-    pub(super) fn report(&mut self, now: Instant, report: Membership) {
-        for event in self.coalescer.add(&Report::Membership(report), now.since(Instant::ZERO)) {
+    pub(super) fn report(&self, report: Membership) {
+        self.feed.publish(Report::Membership(report));
+    }
+
+    pub(super) fn receive(&self, event: UserEvent) {
+        self.feed.publish(Report::Event(event));
+    }
+
+    /// Passes the waiting reports to the coalescer. Its task may run only after a whole burst.
+    fn coalesce(&mut self, now: Instant, node: &Node) {
+        while let Some(Some(received)) = block_on(poll_once(self.reports.next())) {
+            match received {
+                Received::Item(report) => {
+                    let events = self.coalescer.add(&report, now.since(Instant::ZERO));
+                    self.publish(now, node, events);
+                }
+                Received::Missed(count) => self.lost_reports += count,
+            }
+        }
+        let due = self.coalescer.take_due(now.since(Instant::ZERO));
+        self.publish(now, node, due);
+    }
+
+    fn publish(&mut self, now: Instant, node: &Node, events: Vec<SerfEvent>) {
+        for event in events {
             self.events.publish(&Arc::new(event));
+            self.quick_script.run(now, node, Pace::Quick);
         }
     }
 
@@ -158,11 +190,7 @@ impl Process {
     }
 
     pub(super) fn run_scripts(&mut self, now: Instant, node: &Node, pace: Pace) {
-        for event in self.coalescer.take_due(now.since(Instant::ZERO)) {
-            self.events.publish(&Arc::new(event));
-            self.quick_script.run(now, node, Pace::Quick);
-        }
-        self.quick_script.run(now, node, Pace::Quick);
+        self.coalesce(now, node);
         self.script.run(now, node, pace);
         self.alert_script.run(now, node, pace);
     }
@@ -183,6 +211,7 @@ pub(super) struct Script {
     pub(super) alerts: BTreeSet<String>,
     /// The events in their order, on which a failover depends. Updates that follow each other count as one.
     pub(super) history: Vec<(Change, BTreeSet<String>)>,
+    pub(super) user_events: Vec<UserEvent>,
 }
 
 impl Script {
@@ -195,6 +224,7 @@ impl Script {
             members: BTreeMap::new(),
             alerts: BTreeSet::new(),
             history: Vec::new(),
+            user_events: Vec::new(),
         }
     }
 
@@ -236,6 +266,7 @@ impl Script {
                     _ => self.history.push((*change, names.collect())),
                 }
             }
+            SerfEvent::User(event) => self.user_events.push(event.clone()),
             _ => {}
         }
     }

@@ -12,11 +12,12 @@ use tempfile::TempDir;
 
 use super::files::{Credentials, SettingsFile, key, member, new_folder};
 use super::process::{Lent, Process};
-use super::{Action, MODE, Pace, ROLE, Stop};
+use super::{Action, MODE, Pace, ROLE, Sequence, Stop};
 use crate::adapter::NodeAccess as _;
 use crate::control::changes;
 use crate::credentials::read_key;
 use crate::registers::{MAINTENANCE, Maintenance, maintenance_of};
+use crate::reports::messages::UserEvent;
 use crate::simulation::{addr, name};
 
 const TICK: Duration = Duration::from_millis(250);
@@ -26,15 +27,17 @@ const AGREEMENT: Duration = Duration::from_secs(90);
 pub(super) struct World<'a> {
     cluster: Cluster<Talk>,
     pub(super) hosts: Vec<Host>,
-    credentials: &'a Credentials,
+    pub(super) credentials: &'a Credentials,
     has_identities: bool,
     pub(super) folder: TempDir,
     ticks: u64,
+    /// Lamport time of the last user event.
+    event_time: u64,
 }
 
 pub(super) struct Host {
     id: NodeId,
-    file: SettingsFile,
+    pub(super) file: SettingsFile,
     pub(super) process: Option<Process>,
     /// Number of events of the cluster that its process has handled, or that are older.
     seen: usize,
@@ -48,11 +51,20 @@ pub(super) struct Host {
     /// Its role in the settings that a node has last loaded, and the role that it should have.
     loaded_role: Option<String>,
     pub(super) role: Option<String>,
-    pub(super) is_in_maintenance: bool,
-    /// The hosts that have put it into maintenance, and whether that was during its current outage.
-    pub(super) maintainers: BTreeMap<usize, bool>,
+    /// Days of the maintenance that it has begun itself.
+    pub(super) maintenance: Option<u8>,
+    /// The hosts that have put it into maintenance.
+    pub(super) maintainers: BTreeMap<usize, Maintainer>,
     /// The bans and removals of members for which its handler has to run.
     pub(super) due_events: Vec<(Change, String)>,
+    /// The user events that its process has received, without those that a later one of their burst replaces.
+    pub(super) due_user_events: Vec<UserEvent>,
+}
+
+pub(super) struct Maintainer {
+    pub(super) days: u8,
+    /// Set if it has begun the maintenance during the member's current outage.
+    pub(super) is_current: bool,
 }
 
 pub(super) struct Outage {
@@ -66,18 +78,14 @@ pub(super) struct Outage {
 }
 
 impl<'a> World<'a> {
-    pub(super) fn new(
-        seed: u64,
-        count: usize,
-        has_identities: bool,
-        credentials: &'a Credentials,
-    ) -> Result<Self, String> {
+    pub(super) fn new(sequence: &Sequence, credentials: &'a Credentials) -> Result<Self, String> {
+        let &Sequence { seed, hosts: count, has_identities, fixed_tags, .. } = sequence;
         let (mut cluster, folder) = (Cluster::new(seed), new_folder());
         // It closes the streams of a killed process, which shows the exit.
         cluster.network.set_kernel(Kernel::Linux);
         let hosts = (0..count).map(|host| Host {
             id: cluster.reserve(addr(0, host)),
-            file: SettingsFile::new(host, folder.path(), has_identities),
+            file: SettingsFile::new(host, folder.path(), has_identities, fixed_tags),
             process: None,
             seen: 0,
             outage: None,
@@ -88,12 +96,13 @@ impl<'a> World<'a> {
             bans: 0,
             loaded_role: None,
             role: None,
-            is_in_maintenance: false,
+            maintenance: None,
             maintainers: BTreeMap::new(),
             due_events: Vec::new(),
+            due_user_events: Vec::new(),
         });
         let hosts = hosts.collect();
-        let mut world = Self { cluster, hosts, credentials, has_identities, folder, ticks: 0 };
+        let mut world = Self { cluster, hosts, credentials, has_identities, folder, ticks: 0, event_time: 0 };
         for host in 0..count {
             world.spawn(host)?;
         }
@@ -142,6 +151,7 @@ impl<'a> World<'a> {
                     .map_err(|why| why.to_string())?;
                 self.hosts[host].on_loaded();
                 self.check_reload(host, &restarted)?;
+                self.check_line_ends(host)?;
             }
             (Action::Edit(edit), _) if self.hosts[host].process.is_none() => self.hosts[host].file.edit(edit),
             (Action::Refused(mistake), _) if is_running => {
@@ -155,17 +165,22 @@ impl<'a> World<'a> {
             (Action::Stop(stop), Some(_)) if is_running => self.stop(host, stop),
             (Action::Start, Some(other)) => self.start(host, other)?,
             (Action::ForceLeave { prune }, _) if !is_running => self.force_leave(host, prune),
-            (Action::MaintenanceOf(begins), Some(other)) if !is_running => {
-                self.set_maintenance(other, &maintenance_of(&name(host)), begins)?;
-                self.hosts[host].maintenances += usize::from(begins);
-                self.hosts[host].maintainers.remove(&other);
-                self.hosts[host].maintainers.extend(begins.then_some((other, true)));
+            (Action::MaintenanceOf { by, days }, _) if !is_running => {
+                let running = self.running();
+                let by = running[by % running.len()];
+                self.set_maintenance(by, &maintenance_of(&name(host)), days)?;
+                self.hosts[host].maintenances += usize::from(days.is_some());
+                self.hosts[host].maintainers.remove(&by);
+                self.hosts[host]
+                    .maintainers
+                    .extend(days.map(|days| (by, Maintainer { days, is_current: true })));
             }
-            (Action::Maintenance(begins), _) if is_running => {
-                self.set_maintenance(host, MAINTENANCE, begins)?;
-                self.hosts[host].is_in_maintenance = begins;
+            (Action::Maintenance(days), _) if is_running => {
+                self.set_maintenance(host, MAINTENANCE, days)?;
+                self.hosts[host].maintenance = days;
                 self.check_restart(host)?;
             }
+            (Action::Events(events), _) if is_running => self.send_events(&events),
             (Action::Ban, Some(other)) if self.has_identities => self.ban(host, other)?,
             (Action::Handlers(pace), _) => self.hosts[host].pace = pace,
             _ => return Ok(()),
@@ -217,9 +232,26 @@ impl<'a> World<'a> {
         self.with(host, |node, process| changes::set_tags(node, &process.overrides, &tags))
     }
 
-    fn set_maintenance(&mut self, host: usize, key: &str, begins: bool) -> Result<(), String> {
-        let maintenance = Maintenance::new(Duration::from_secs(86_400), "work")?.to_string();
-        self.set_tag(host, key, begins.then_some(&*maintenance))
+    fn set_maintenance(&mut self, host: usize, key: &str, days: Option<u8>) -> Result<(), String> {
+        let Some(days) = days else { return self.set_tag(host, key, None) };
+        // The end depends on the real date, so the invariants read the days from the reason.
+        let maintenance = Maintenance::new(Duration::from_secs(86_400) * days.into(), &days.to_string())?;
+        self.set_tag(host, key, Some(&maintenance.to_string()))
+    }
+
+    fn send_events(&mut self, events: &[(&str, bool)]) {
+        for (index, &(name, coalesce)) in events.iter().enumerate() {
+            self.event_time += 1;
+            let event = UserEvent { name: name.into(), payload: Vec::new(), coalesce, time: self.event_time };
+            let next = events[index + 1..].iter().find(|(next, _)| *next == name);
+            let is_replaced = coalesce && next == Some(&(name, true));
+            for host in self.running() {
+                self.process(host).receive(event.clone());
+                if !is_replaced {
+                    self.hosts[host].due_user_events.push(event.clone());
+                }
+            }
+        }
     }
 
     fn force_leave(&mut self, host: usize, prune: bool) {
@@ -231,7 +263,7 @@ impl<'a> World<'a> {
             }
             self.with(other, |node, process| {
                 if let Some(left) = changes::force_leave(node, &process.departures, &name(host), prune) {
-                    process.report(node.now, left);
+                    process.report(left);
                 }
             });
         }
@@ -295,12 +327,13 @@ impl<'a> World<'a> {
     }
 
     fn end_process(&mut self, host: usize, stop: Stop) {
-        let Host { id, process, due_events, .. } = &mut self.hosts[host];
+        let Host { id, process, due_events, due_user_events, .. } = &mut self.hosts[host];
         let talk = if stop == Stop::PowerOff { self.cluster.vanish(*id) } else { self.cluster.crash(*id) };
         if let (Some(talk), Some(mut process)) = (talk, process.take()) {
             process.state.write_initial(talk.node()).expect("a writable state");
         }
         due_events.clear();
+        due_user_events.clear();
     }
 
     /// Lets a host rejoin. It asks `peer` for the failed members.
@@ -334,8 +367,8 @@ impl<'a> World<'a> {
         // A maintenance of another member ends once the host that began it sees that member again.
         let running = self.running();
         for &member in &running {
-            self.hosts[member].maintainers.retain(|by, is_current| {
-                *is_current = false;
+            self.hosts[member].maintainers.retain(|by, maintainer| {
+                maintainer.is_current = false;
                 !running.contains(by)
             });
         }
