@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `fresh` | nothing else has happened |
 //! | `restart` | the member has left, and was started again |
+//! | `abort` | the member was aborted, and started again before its driver had stopped |
 //! | `helper` | a second member was started beside it, and shut down |
 //! | `second-runtime` | an earlier runtime of the thread has ended, and its member has given up on a silent peer |
 //! | `abandoned-leave` | the program has begun a long `leave_within`, and dropped its future |
@@ -21,13 +22,16 @@ use smol::future::poll_once;
 
 use super::endings::{MAY_NOT_LEAVE, MESSAGES, NEWS, expect_leave, expect_messages, publish};
 use super::member::{Binding, Member, on};
-use super::process::{CLUSTER, Cell, PEER, Pause, Peer, Process, Program, config, expect, key, start_peer};
+use super::process::{
+    CLUSTER, Cell, MEMBER, PEER, Pause, Peer, Process, Program, config, expect, key, start_peer,
+};
 use super::{Expected, Group};
+use crate::messages::eventually;
 use crate::timeout::TIMEOUT;
 
 pub(super) const GROUP: Group = Group {
     name: "history",
-    subjects: &["fresh", "restart", "helper", "second-runtime", "abandoned-leave"],
+    subjects: &["fresh", "restart", "abort", "helper", "second-runtime", "abandoned-leave"],
     cases: &["busy-peer", "silent-peer"],
     expected,
     program,
@@ -75,10 +79,14 @@ fn start_local_peer() -> Peer {
 }
 
 async fn main(Cell { subject: history, case, binding, .. }: Cell) {
-    if history == "restart" {
+    if matches!(history, "restart" | "abort") {
         let (earlier, _) = Member::start(binding, config(), TIMEOUT);
         earlier.join().await;
-        earlier.leave().await;
+        if history == "restart" {
+            earlier.leave().await;
+        } else {
+            on!(&earlier, handle => handle.abort());
+        }
     }
     let mut patient = config();
     if case == "silent-peer" {
@@ -93,7 +101,7 @@ async fn main(Cell { subject: history, case, binding, .. }: Cell) {
         on!(&helper, handle => await handle.shutdown());
         seed.shutdown();
     }
-    println!("joined");
+    println!("joined at {}", on!(&member, handle => handle.local_addr()));
     expect("end").await;
     publish(&member).await;
     if let ("abandoned-leave", Member::Async(handle)) = (history, &member) {
@@ -106,7 +114,11 @@ fn observe(cell: Cell, is_promised: bool) {
     let peer = start_peer();
     let mut news = peer.subscribe(&[&NEWS], SubscribeOptions::new()).expect("an inbox");
     let mut process = Process::start(cell, &peer);
-    process.expect("joined");
+    let line = process.expect("joined");
+    // After a crash, the peer lists the new process only some time after its join. On `adapter-std`, it can miss a leave
+    // before then.
+    let is_listed = |addr| line == format!("joined at {addr}");
+    eventually(|| peer.with_node(|node| node.member(MEMBER).is_some_and(|it| is_listed(it.addr()))));
     let pause = Pause::begin(&peer);
     process.send("end");
     process.expect("ending");
