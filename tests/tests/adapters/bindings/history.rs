@@ -116,7 +116,7 @@ fn observe(cell: Cell, is_promised: bool) {
     let mut process = Process::start(cell, &peer);
     let line = process.expect("joined");
     // After a crash, the peer lists the new process only some time after its join. On `adapter-std`, it can miss a leave
-    // before then.
+    // before then, which docs/known-issues.md lists.
     let is_listed = |addr| line == format!("joined at {addr}");
     eventually(|| peer.with_node(|node| node.member(MEMBER).is_some_and(|it| is_listed(it.addr()))));
     let pause = Pause::begin(&peer);
