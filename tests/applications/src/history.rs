@@ -17,6 +17,7 @@ pub struct History {
     pub writes: Vec<Write>,
     pub readings: Vec<Reading>,
     pub claims: Vec<Claim>,
+    pub listings: Vec<Listing>,
     /// Flushes and leaves, in the order of their starts.
     pub flushes: Vec<Flush>,
     /// The time at which the run has ended.
@@ -176,13 +177,14 @@ pub struct Write {
     pub seen: BTreeMap<usize, f64>,
 }
 
-/// What a process has read when `stores_ready` has succeeded.
+/// What a process has read when `stores_ready` has returned.
 #[derive(Debug)]
 pub struct Reading {
     pub process: usize,
     pub began: f64,
     pub at: f64,
-    pub values: BTreeMap<Place, usize>,
+    /// The values, or the kind of the error.
+    pub values: Result<BTreeMap<Place, usize>, String>,
 }
 
 #[derive(Debug)]
@@ -195,6 +197,15 @@ pub struct Claim {
     /// The last time at which the holder has found its lease valid.
     pub held_until: f64,
     pub is_lost: bool,
+}
+
+/// A request for the list of locks.
+#[derive(Debug)]
+pub struct Listing {
+    pub process: usize,
+    pub began: f64,
+    pub at: f64,
+    pub error: Option<String>,
 }
 
 #[derive(Debug)]
@@ -315,6 +326,7 @@ impl fmt::Display for History {
         list(f, &self.writes)?;
         list(f, &self.readings)?;
         list(f, &self.claims)?;
+        list(f, &self.listings)?;
         list(f, &self.flushes)?;
         write!(f, "end at {:.6} s, panic {:?}", self.end, self.panic)
     }

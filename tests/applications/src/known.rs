@@ -2,7 +2,7 @@
 //!
 //! A switch names its trigger as narrowly as the applications can see it. `known/NAME.json` is a plan that shows the fault.
 
-use crate::history::{Inbox, Item, Message, Place, Write};
+use crate::history::{Call, Inbox, Item, Message, Place, Process, Write, seconds};
 use crate::oracle::{Facts, Law, Subject, Violation};
 use crate::plan::{How, To};
 
@@ -22,6 +22,9 @@ enum Trigger {
     /// For two messages in the wrong order.
     Pair(fn(&Facts<'_>, &Inbox, [&Message; 2]) -> bool),
     Write(fn(&Facts<'_>, &Write) -> bool),
+    Call(fn(&Facts<'_>, &Call) -> bool),
+    /// For the process that has sent or called.
+    Process(fn(&Facts<'_>, usize) -> bool),
 }
 
 impl Switch {
@@ -42,9 +45,20 @@ impl Switch {
                 is(facts, &history.inboxes[*inbox], pair)
             }
             (Trigger::Write(is), Subject::Write { write, .. }) => is(facts, &history.writes[*write]),
+            (Trigger::Call(is), Subject::Call(call)) => is(facts, &history.calls[*call]),
+            (Trigger::Process(is), Subject::Messages { messages, .. }) => {
+                messages.iter().any(|&it| is(facts, history.messages[it].process))
+            }
+            (Trigger::Process(is), Subject::Send(message)) => is(facts, history.messages[*message].process),
+            (Trigger::Process(is), Subject::Call(call)) => is(facts, history.calls[*call].process),
             _ => false,
         }
     }
+}
+
+/// Returns a counter of a process that runs at the end.
+fn counter(facts: &Facts<'_>, process: usize, name: &str) -> Option<u64> {
+    facts.process(process).last_view.as_ref().map(|view| view.counters[name])
 }
 
 /// The first switch that explains a violation counts, so the narrower ones come first.
@@ -130,6 +144,90 @@ pub const SWITCHES: &[Switch] = &[
                         is_rewrite(it) && flush.result.as_ref().is_some_and(|(end, _)| it.at <= *end)
                     })
                 })
+        }),
+    },
+    Switch {
+        name: "N13",
+        fault: "Messages are lost without `Missed` if a firewall separates several possible relays from an end.",
+        laws: &[Law::Accounted],
+        trigger: Trigger::Message(|facts, inbox, message| {
+            let mut others = (0..facts.history.processes.len()).filter(|&other| other != message.process);
+            facts.is_blocked(message.process, inbox.process)
+                && !facts.has_relay(message.process, inbox.process)
+                && others.any(|relay| counter(facts, relay, "messages_lost") > Some(0))
+        }),
+    },
+    Switch {
+        name: "N14",
+        fault: "One-way jobs take most of a worker's time unless several established callers have a backlog of slow calls.",
+        laws: &[Law::Share],
+        trigger: Trigger::Call(|facts, call| {
+            let end = |call: &Call| call.end.map_or(facts.history.end, |(at, _)| at);
+            // The other callers may finish first. For a quarter of the wait, that stays within the law's tolerance.
+            let late = end(call) - (end(call) - call.began - facts.settle) / 4.0;
+            let mut others = facts.history.calls.iter().filter(|other| other.process != call.process);
+            let has_other_caller = others.any(|other| (other.began..end(other)).contains(&late));
+            // A request to a fast handler is pipelined, and waits in the inbox behind the jobs.
+            let mut services = facts.history.inboxes.iter().filter_map(Inbox::service);
+            let is_fast = services.any(|it| seconds(it.work_ms) < 0.01 + 8.0 * facts.round_trip);
+            let is_new = call.began < facts.process(call.process).started + facts.settle;
+            !has_other_caller || !call.step.at_once || is_fast || is_new
+        }),
+    },
+    Switch {
+        name: "N15",
+        fault: "A sender chooses the relay again that it has just failed to dial, and gives a message up.",
+        laws: &[Law::Lossless],
+        trigger: Trigger::Message(|facts, inbox, message| {
+            let is_blocked = |other: usize| facts.is_blocked(message.process, other);
+            is_blocked(inbox.process)
+                && counter(facts, message.process, "messages_lost") != Some(0)
+                && counter(facts, message.process, "queues_full").unwrap_or(0) == 0
+                && (0..facts.history.processes.len()).any(|other| other != inbox.process && is_blocked(other))
+        }),
+    },
+    Switch {
+        name: "N16",
+        fault: "A publisher skips a subscriber behind a firewall whose first credit needs over 10 s to find a relay.",
+        laws: &[Law::Lossless],
+        trigger: Trigger::Message(|facts, inbox, message| {
+            let mut own = facts.history.messages.iter().filter(|it| it.process == message.process);
+            let has_timed_out = own
+                .any(|it| it.began <= message.began && it.accepted().is_some_and(|at| at - it.began > 9.0));
+            facts.is_blocked(message.process, inbox.process) && inbox.options().waits() && has_timed_out
+        }),
+    },
+    Switch {
+        name: "N17",
+        fault: "A sender changes its relay while the last one still has messages, which are then overtaken and lost.",
+        laws: &[Law::Lossless, Law::Counted],
+        trigger: Trigger::Message(|facts, inbox, message| {
+            let processes = 0..facts.history.processes.len();
+            let relays = processes.filter(|&relay| counter(facts, relay, "messages_forwarded") > Some(0));
+            facts.is_blocked(message.process, inbox.process) && relays.count() > 1
+        }),
+    },
+    Switch {
+        name: "N18",
+        fault: "Of several members that start before their only seed, one can complete its join without the cluster's topics.",
+        laws: &[Law::Accepted, Law::Accounted, Law::Answered, Law::Served, Law::RunsToEnd],
+        trigger: Trigger::Process(|facts, process| {
+            let member = facts.member(facts.name(process));
+            let is_late_seed = |it: &Process| {
+                Some(&it.name) == member.seed.as_ref() && it.started > facts.process(process).started
+            };
+            member.copies > 0 && facts.history.processes.iter().any(is_late_seed)
+        }),
+    },
+    Switch {
+        name: "N19",
+        fault: "A message that exceeds the queue of its relay causes no `Missed` if its sender leaves right afterwards.",
+        laws: &[Law::Accounted],
+        trigger: Trigger::Message(|facts, inbox, message| {
+            let mut processes = 0..facts.history.processes.len();
+            facts.is_blocked(message.process, inbox.process)
+                && !facts.stays(message.process)
+                && processes.any(|relay| counter(facts, relay, "queues_full") > Some(0))
         }),
     },
 ];

@@ -13,6 +13,7 @@
 extern crate self as applications;
 
 use adapter_sim as adapter;
+use sim as simulator;
 
 mod draw;
 pub mod history;
@@ -24,6 +25,7 @@ pub mod shrink;
 
 use std::collections::BTreeMap;
 
+pub use crate::draw::Situation;
 use crate::history::History;
 use crate::known::{SWITCHES, Switch};
 use crate::oracle::{Facts, Law, Violation};

@@ -9,7 +9,7 @@ use std::sync::Mutex;
 
 use applications::known::SWITCHES;
 use applications::oracle::Law;
-use applications::{Outcome, Plan, play, report};
+use applications::{Outcome, Plan, Situation, play, report};
 use clap::Parser;
 use rayon::prelude::*;
 
@@ -41,7 +41,7 @@ enum Command {
         /// Count this known fault as a failure
         #[arg(long, value_name = "SWITCH", value_parser = parse_switch)]
         off: Vec<&'static str>,
-        /// Play only the plans that contain this text, such as Lock or Broadcast
+        /// Play only the plans that contain this text, such as Lock, or that have this situation, such as Handover
         #[arg(long, value_name = "TEXT")]
         with: Vec<String>,
         /// Number of plans to shrink for each law and switch
@@ -127,7 +127,8 @@ struct Tally {
 }
 
 fn search(seeds: Range<u64>, off: &[&str], texts: &[String], shrunk: usize, json: bool) -> bool {
-    let has_texts = |seed: &u64| texts.iter().all(|text| Plan::draw(*seed).to_string().contains(text));
+    let describe = |seed: u64| format!("{:?} {}", Situation::of(seed), Plan::draw(seed));
+    let has_texts = |seed: &u64| texts.iter().all(|text| describe(*seed).contains(text));
     let seeds: Vec<u64> = seeds.filter(has_texts).collect();
     let count = seeds.len() as u64;
     let tally = Mutex::new(Tally::default());

@@ -48,6 +48,8 @@ records! {
         /// Number of further members with the same program. Those of `b` are `b2`, `b3`, and so on.
         pub copies: u32,
         pub start_ms: u32,
+        /// Its only seed, in place of the seeds of the plan.
+        pub seed: Option<String>,
         /// Additional one-way latency of its links.
         pub far_ms: u32,
         /// Age of its first process.
@@ -99,6 +101,8 @@ records! {
         pub one_per_member: bool,
         pub messages_as_requests: bool,
         pub work_ms: u32,
+        /// Further time for a one-way message.
+        pub job_ms: u32,
         pub failure: Option<Failure>,
         /// Length of the response, or of each part of a stream.
         pub bytes: u32,
@@ -178,9 +182,12 @@ choices! {
         Call(Call),
         OpenStore,
         StoresReady,
+        /// Opens the store with this limit in bytes, and waits for the copies. Then it raises the limit, and waits again.
+        RaiseStoreLimit(u32),
         WriteKeys(Write),
         WriteChannels(Write),
         Lock(Lock),
+        ListLocks,
         /// With this timeout in milliseconds.
         Flush(u32),
         /// Takes a step in a task, for which the process does not wait.
@@ -248,11 +255,15 @@ choices! {
         AnyMatching,
         /// More members than there are, so all but the sender.
         Nearest,
+        /// So many of the nearest members.
+        NearestFew(u32),
     }
 
     pub enum FaultKind {
         /// A partition between the member and this one only.
         CutFrom(String),
+        /// No connection works between the member and these, while datagrams pass. It ignores `for_ms`, and never ends.
+        Firewall(Vec<String>),
         Pause,
         /// The process is killed, and starts again at the end of the fault.
         Kill,
@@ -286,11 +297,11 @@ impl Plan {
         }
     }
 
-    /// Returns the names of the voters; none if no member takes a lock.
+    /// Returns the names of the voters; none if no member uses locks.
     #[must_use]
     pub fn voters(&self) -> Vec<String> {
         let names = self.names();
-        let count = match self.steps().any(|step| matches!(step, Step::Lock(_))) {
+        let count = match self.steps().any(|step| matches!(step, Step::Lock(_) | Step::ListLocks)) {
             false => 0,
             true if self.three_voters && names.len() >= 3 => 3,
             true => 1,
@@ -320,12 +331,14 @@ impl Plan {
         };
         let is_valid_fault = |fault: &Fault| {
             is_member(&fault.member)
+                && fault.blocked().iter().all(is_member)
                 && !matches!(&fault.kind, Some(FaultKind::CutFrom(other)) if !is_member(other))
         };
         !self.members.is_empty()
             && !(1..100).contains(&self.kb_per_second)
             && self.members.iter().all(|member| !member.name.is_empty())
             && self.seeds.iter().all(is_member)
+            && self.members.iter().filter_map(|member| member.seed.as_ref()).all(is_member)
             && self.steps().all(is_valid_step)
             && self.faults.iter().all(is_valid_fault)
     }
@@ -384,10 +397,26 @@ impl Call {
     }
 }
 
+impl Fault {
+    /// Returns the members that a firewall separates from its member.
+    #[must_use]
+    pub fn blocked(&self) -> &[String] {
+        match &self.kind {
+            Some(FaultKind::Firewall(others)) => others,
+            _ => &[],
+        }
+    }
+
+    #[must_use]
+    pub fn is_firewall(&self) -> bool {
+        matches!(self.kind, Some(FaultKind::Firewall(_)))
+    }
+}
+
 /// Returns whether a destination can be several members.
 #[must_use]
 pub fn is_many(to: Option<&To>) -> bool {
-    matches!(to, Some(To::All | To::Matching | To::Nearest))
+    matches!(to, Some(To::All | To::Matching | To::Nearest | To::NearestFew(_)))
 }
 
 fn remove_defaults(json: &mut Value) {

@@ -110,7 +110,9 @@ fn measure_calls(history: &History, seen: &mut Seen) {
                 Some("Lost".into())
             }
             // Before 0.10, the nearest subscriber rejected a call whose nearest server had crashed.
-            Reply::Error { kind, .. } if kind == "NoHandler" && matches!(call.step.to, Some(To::Nearest)) => {
+            Reply::Error { kind, .. }
+                if kind == "NoHandler" && matches!(call.step.to, Some(To::Nearest | To::NearestFew(_))) =>
+            {
                 Some("Unreachable".into())
             }
             Reply::Error { kind, .. } => Some(kind.clone()),

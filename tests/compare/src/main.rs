@@ -51,11 +51,12 @@ struct Release {
 }
 
 macro_rules! release {
-    ($name:ident, $module:ident, $adapter:ident, $version:expr) => {
+    ($name:ident, $module:ident, $adapter:ident, $simulator:ident, $version:expr) => {
         #[allow(deprecated, clippy::duplicate_mod, reason = "the same program for each release")]
         #[path = "."]
         mod $module {
             use $adapter as adapter;
+            use $simulator as simulator;
             #[path = "../../applications/src/play/mod.rs"]
             pub mod application;
             pub mod formats;
@@ -69,8 +70,8 @@ macro_rules! release {
     };
 }
 
-release!(TODAY, with_today, today, "today");
-release!(LAST, with_last, last, env!("LAST_RELEASE"));
+release!(TODAY, with_today, today, sim, "today");
+release!(LAST, with_last, last, sim_last, env!("LAST_RELEASE"));
 static LAST_AGAIN: Release =
     Release { version: "other schedules", play: |plan, schedule| (LAST.play)(plan, !schedule), ..LAST };
 

@@ -24,9 +24,46 @@ pub(super) fn judge(facts: &Facts<'_>, verdict: &mut Verdict) {
         calling.judge_responses(verdict);
         if facts.is_calm_until(calling.deadline() + facts.settle) {
             calling.judge_progress(verdict);
+            calling.judge_missing_handler(verdict);
             calling.judge_handlers(verdict);
             calling.judge_pace(verdict);
         }
+    }
+    judge_share(facts, verdict);
+}
+
+/// Compares the time of one-way jobs at the only worker with the time for which calls wait for it.
+fn judge_share(facts: &Facts<'_>, verdict: &mut Verdict) {
+    let history = facts.history;
+    let services: Vec<&Inbox> = history.inboxes.iter().filter(|inbox| inbox.service().is_some()).collect();
+    let ([worker], true) = (services.as_slice(), facts.is_calm()) else { return };
+    let step = serve(worker);
+    let mut waits = Vec::new();
+    for handler in &history.handlers {
+        // Manual: "Calls to a named member or an owner queue at that member. So do calls with `run_to_end` or through a relay."
+        if let Job::Call(number) = handler.job
+            && let call = &history.calls[number]
+            && call.step.to.is_none()
+            && !call.step.run_to_end
+        {
+            waits.push((number, call.began.max(worker.opened) + facts.settle..handler.began));
+        }
+    }
+    let longest = waits.into_iter().max_by(|(_, a), (_, b)| (a.end - a.start).total_cmp(&(b.end - b.start)));
+    let Some((number, wait)) = longest else { return };
+    let jobs =
+        history.handlers.iter().filter(|it| matches!(it.job, Job::Message(_)) && wait.contains(&it.began));
+    let (count, each) = (jobs.count() as f64, seconds(step.work_ms + step.job_ms));
+    let handlers = if step.handlers == 0 { 16.0 } else { f64::from(step.handlers) };
+    if count > 0.0 {
+        // Manual: "Beside waiting calls, such jobs get about 33 % of a worker's time."
+        let (used, waited) = (count * each / handlers, wait.end - wait.start);
+        verdict.demand(Law::Share, used <= 0.5 * waited + each, || {
+            (
+                Subject::Call(number),
+                format!("jobs have taken {used:.3} s of the {waited:.3} s for which a call has waited"),
+            )
+        });
     }
 }
 
@@ -131,11 +168,26 @@ impl Calling<'_> {
         self.call.began + seconds(self.call.step.timeout())
     }
 
+    /// Returns whether all its requests are sent, however early the caller stops waiting.
+    fn outlives_cancellation(&self) -> bool {
+        // Manual: "A cancelled call to many members still sends its remaining requests"
+        self.call.step.run_to_end && is_many(self.call.step.to.as_ref())
+    }
+
+    /// Returns the time from which the caller knows a service.
+    fn known(&self, inbox: &Inbox) -> f64 {
+        (inbox.opened + self.facts.settle).max(self.facts.since(inbox.process))
+    }
+
+    fn closed(&self, inbox: &Inbox) -> f64 {
+        inbox.closed.unwrap_or(f64::INFINITY).min(self.facts.ending(inbox.process))
+    }
+
     /// Returns the services of the topic that the destination allows.
     fn services(&self) -> Vec<&Inbox> {
         let is_allowed = |inbox: &&Inbox| match &self.call.step.to {
             Some(To::Named(name)) => self.facts.name(inbox.process) == name,
-            Some(To::Nearest) => inbox.process != self.call.process,
+            Some(To::Nearest | To::NearestFew(_)) => inbox.process != self.call.process,
             _ => true,
         };
         let inboxes =
@@ -143,14 +195,13 @@ impl Calling<'_> {
         inboxes.filter(|inbox| inbox.service().is_some()).filter(is_allowed).collect()
     }
 
-    /// Returns more than the seconds that all work beside this call takes, or `None` if it may exceed a limit.
-    fn time_needed(&self) -> Option<f64> {
+    /// Returns more than the seconds that all work beside this call takes until `end`, or `None` if it may exceed a limit.
+    fn time_needed(&self, end: f64) -> Option<f64> {
         let (facts, history) = (self.facts, self.facts.history);
         let services: Vec<&Serve> = history.inboxes.iter().filter_map(Inbox::service).collect();
-        let work = services.iter().map(|serve| seconds(serve.work_ms)).fold(0.0, f64::max);
+        let work = services.iter().map(|serve| seconds(serve.work_ms + serve.job_ms)).fold(0.0, f64::max);
         let response =
             services.iter().map(|it| f64::from(it.bytes) * f64::from(it.parts.max(1))).fold(0.0, f64::max);
-        let end = self.call.end.map_or(self.deadline(), |(at, _)| at);
         // The request of a call that has not succeeded may be on its way, or run, long after the call.
         let is_beside = |call: &&Call| {
             let is_over = call.has_succeeded() && !is_many(call.step.to.as_ref());
@@ -189,37 +240,101 @@ impl Calling<'_> {
         )
     }
 
+    /// Demands the right error even under overload, when no response is promised.
+    fn judge_missing_handler(&self, verdict: &mut Verdict) {
+        let (facts, call) = (self.facts, self.call);
+        let Some((end, CallEnd::Returned)) = call.end else { return };
+        let services = self.services();
+        let lasts = |inbox: &&Inbox| self.known(inbox) <= call.began && self.closed(inbox) > end;
+        // Manual: "`NoHandler` | no member served the topic in time"
+        if is_many(call.step.to.as_ref())
+            || services.is_empty()
+            || !services.iter().all(lasts)
+            || !facts.is_in_cluster(call.process, call.began)
+            || facts.ending(call.process) <= end
+        {
+            return;
+        }
+        let error =
+            call.replies.iter().find(|it| matches!(it, Reply::Error { kind, .. } if kind == "NoHandler"));
+        verdict.demand(Law::Served, error.is_none(), || self.violation(&format!("has got {error:?}")));
+    }
+
     fn judge_progress(&self, verdict: &mut Verdict) {
+        match self.call.end {
+            Some((end, CallEnd::Returned)) => self.judge_response(end, verdict),
+            Some((_, CallEnd::Dropped)) => {}
+            None => return,
+        }
+        if self.outlives_cancellation()
+            && let Some(servers) = self.servers_until(self.deadline())
+        {
+            let has_run =
+                |member: &str| self.handlers.iter().any(|handler| self.member_of(handler) == member);
+            verdict.demand(Law::RunsToEnd, self.has_reached(&servers, has_run), || {
+                self.violation(&format!("has started only {} handlers", self.handlers.len()))
+            });
+        }
+    }
+
+    fn judge_response(&self, end: f64, verdict: &mut Verdict) {
+        let call = self.call;
+        let Some(servers) = self.servers_until(end) else { return };
+        let is_answered_by = |member: &str| {
+            call.replies.iter().any(|reply| {
+                matches!(reply, Reply::End { from } | Reply::Response { from, part: None, .. } if from == member)
+            })
+        };
+        let has_succeeded = match call.step.ask_many && is_many(call.step.to.as_ref()) {
+            true => self.has_reached(&servers, is_answered_by),
+            false => call.has_succeeded(),
+        };
+        verdict.demand(Law::Answered, has_succeeded, || {
+            let errors: Vec<_> =
+                call.replies.iter().filter(|it| !matches!(it, Reply::Response { .. })).collect();
+            self.violation(&format!("has ended at {end:.3} s with {errors:?}"))
+        });
+    }
+
+    /// Returns whether a call to many has reached all servers that it knew, or as many as it has asked for.
+    fn has_reached(&self, servers: &[&Inbox], is_reached: impl Fn(&str) -> bool) -> bool {
+        let name = |inbox: &&Inbox| self.facts.name(inbox.process);
+        let known: BTreeSet<&str> =
+            servers.iter().filter(|it| self.known(it) <= self.call.began).map(name).collect();
+        let Some(To::NearestFew(count)) = self.call.step.to else { return known.into_iter().all(is_reached) };
+        // Manual: "`Dest::Nearest(3)` for the nearest servers"
+        let reached: BTreeSet<&str> = servers.iter().map(name).filter(|member| is_reached(member)).collect();
+        reached.len() >= known.len().min(count as usize)
+    }
+
+    /// Returns the services that last beyond `end`, if the call has to succeed by then.
+    fn servers_until(&self, end: f64) -> Option<Vec<&Inbox>> {
         let (facts, call, step) = (self.facts, self.call, &self.call.step);
         // Manual: "After this step, messages, broadcasts and writes fail with `Leaving`, and new calls may get no response."
-        let Some((end, CallEnd::Returned)) = call.end.filter(|(at, _)| *at < facts.ending(call.process))
-        else {
-            return;
-        };
+        if facts.ending(call.process) <= end {
+            return None;
+        }
         let services = self.services();
         // Manual: "the handler returned an error or panicked"
         // Manual: "the handler streams its response; use `ask_many`"
         let fails =
             |inbox: &&Inbox| serve(inbox).failure.is_some() || serve(inbox).streams() && !step.ask_many;
         if !facts.is_in_cluster(call.process, call.began) || services.iter().any(fails) {
-            return;
+            return None;
         }
         // Manual: "Give calls a timeout of at least four times your longest job"
-        let Some(needed) = self
-            .time_needed()
-            .filter(|needed| call.began + 4.0 * needed - 3.0 * facts.settle < self.deadline())
-        else {
-            return;
-        };
-        let known = |inbox: &Inbox| (inbox.opened + facts.settle).max(facts.since(inbox.process));
-        let closed = |inbox: &Inbox| inbox.closed.unwrap_or(f64::INFINITY).min(facts.ending(inbox.process));
+        let needed = self
+            .time_needed(end)
+            .filter(|needed| call.began + 4.0 * needed - 3.0 * facts.settle < self.deadline())?;
         let is_gone = |inbox: &&Inbox| {
             let gone = inbox.closed.or(facts.process(inbox.process).ended).unwrap_or(f64::INFINITY);
             // Only a watch detects a crash at once, and it may not be open yet.
             gone + if facts.process(inbox.process).has_crashed { 30.0 } else { facts.settle } < call.began
         };
-        let (lasting, ending): (Vec<&Inbox>, Vec<&Inbox>) =
-            services.iter().filter(|inbox| !is_gone(inbox)).partition(|inbox| closed(inbox) > end + needed);
+        let (lasting, ending): (Vec<&Inbox>, Vec<&Inbox>) = services
+            .iter()
+            .filter(|inbox| !is_gone(inbox))
+            .partition(|inbox| self.closed(inbox) > end + needed);
 
         // Manual: "If a forwarder's queue to that caller is full, the call fails with `Refused`."
         let is_forwarded = facts.has_forwarders() && is_many(step.to.as_ref());
@@ -227,7 +342,7 @@ impl Calling<'_> {
             && (facts.plan.bytes() > facts.queue_limit()
                 || facts.history.processes.iter().any(|it| it.ending.is_some()))
         {
-            return;
+            return None;
         }
         let is_patient = step.keep_trying
             && !matches!(step.option, Some(CallOption::MaxCrashes | CallOption::WaitForHandler(_)));
@@ -242,31 +357,16 @@ impl Calling<'_> {
                 && crashes < 3
                 && !ending.iter().any(|inbox| serve(inbox).streams())
                 && lasting.iter().any(|inbox| {
-                    known(inbox).max(call.began) + 4.0 * needed + 10.0 * crashes as f64 <= self.deadline()
-                        && closed(inbox) > self.deadline()
+                    self.known(inbox).max(call.began) + 4.0 * needed + 10.0 * crashes as f64
+                        <= self.deadline()
+                        && self.closed(inbox) > self.deadline()
                 })
         } else {
             // Manual: "Running requests get 1 s to finish"
             // Manual: "the member or connection failed after the request was sent"
-            ending.is_empty() && lasting.iter().any(|inbox| known(inbox) <= call.began)
+            ending.is_empty() && lasting.iter().any(|inbox| self.known(inbox) <= call.began)
         };
-        if !must_succeed {
-            return;
-        }
-        let is_answered_by = |member: &str| {
-            call.replies.iter().any(|reply| {
-                matches!(reply, Reply::End { from } | Reply::Response { from, part: None, .. } if from == member)
-            })
-        };
-        let has_succeeded = match step.ask_many && is_many(step.to.as_ref()) {
-            true => lasting.iter().all(|it| known(it) > call.began || is_answered_by(facts.name(it.process))),
-            false => call.has_succeeded(),
-        };
-        verdict.demand(Law::Answered, has_succeeded, || {
-            let errors: Vec<_> =
-                call.replies.iter().filter(|it| !matches!(it, Reply::Response { .. })).collect();
-            self.violation(&format!("has ended at {end:.3} s with {errors:?}"))
-        });
+        must_succeed.then_some(lasting)
     }
 
     /// Judges whether the handlers of a call without a waiting caller run on or stop.

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::history::{Flush, History, Job, Message, Place, Process, seconds};
-use crate::plan::{FaultKind, Member, Plan};
+use crate::plan::{Fault, FaultKind, How, Member, Plan, To};
 
 /// The limit of a send queue and of an inbox, and the window of backpressure, in bytes.
 const QUEUE: f64 = (4 << 20) as f64;
@@ -43,8 +43,11 @@ impl<'a> Facts<'a> {
         let far_ms = plan.members.iter().map(|member| member.far_ms).max().unwrap_or(0);
         let round_trip = 2.0 * seconds(2 + plan.latency_ms + 2 * far_ms);
         let seeds = plan.seed_names();
-        let root = history.processes.iter().position(|it| seeds.contains(&it.name) && it.ending.is_none());
-        let members = plan.names().into_iter().collect();
+        let members: BTreeMap<String, &Member> = plan.names().into_iter().collect();
+        let is_root = |it: &Process| {
+            seeds.contains(&it.name) && it.ending.is_none() && members[&it.name].seed.is_none()
+        };
+        let root = history.processes.iter().position(is_root);
         let mut broadcasts: BTreeMap<&str, (usize, f64)> = BTreeMap::new();
         for message in history.messages.iter().filter(|message| message.is_broadcast()) {
             let (count, bytes) = broadcasts.entry(&history.processes[message.process].name).or_default();
@@ -107,10 +110,27 @@ impl Facts<'_> {
     pub(super) fn since(&self, process: usize) -> f64 {
         let Some(root) = self.root else { return f64::INFINITY };
         let (started, root_started) = (self.process(process).started, self.process(root).started);
+        if self.member(self.name(process)).seed.is_some() {
+            return self
+                .own_seed(process)
+                .map_or(f64::INFINITY, |seed| self.since(seed).max(started) + self.settle);
+        }
         match started >= root_started {
             true => started + self.settle,
             false => root_started + JOIN_RETRY + self.settle,
         }
+    }
+
+    /// Returns the process of a member's own seed, if that leads to the cluster in time.
+    fn own_seed(&self, process: usize) -> Option<usize> {
+        let name =
+            self.member(self.name(process)).seed.as_ref().filter(|it| self.member(it).seed.is_none())?;
+        // Manual: "If a seed or saved peer of 0.10 or later is still joining, the member also tries that one's seeds within those
+        // 4 s."
+        let latest = self.process(process).started + 1.0;
+        self.runs_of(name).find(|&seed| {
+            self.stays(seed) && self.joins_at_once(seed) && self.process(seed).started <= latest
+        })
     }
 
     /// Returns whether what a process sends at its start waits for a join of the whole cluster.
@@ -118,7 +138,8 @@ impl Facts<'_> {
         // Manual: "A member without seeds starts a new cluster. So does a member that is among its own seeds, while no other seed
         // responds."
         // Manual: "Messages, calls, broadcasts and `stores_ready` wait up to 4 s for the join."
-        self.root.is_some_and(|root| self.since(root) <= self.process(process).started)
+        let has_seed = self.member(self.name(process)).seed.is_none() || self.own_seed(process).is_some();
+        has_seed && self.root.is_some_and(|root| self.since(root) <= self.process(process).started)
     }
 
     /// Returns whether what a process sends at this time is for the whole cluster.
@@ -156,7 +177,8 @@ impl Facts<'_> {
     pub(super) fn is_calm_during(&self, from: f64, until: f64) -> bool {
         let mut faults = self.plan.faults.iter();
         faults.all(|fault| {
-            seconds(fault.at_ms) > until || seconds(fault.at_ms + fault.for_ms) + AFTERMATH < from
+            let has_ended = !fault.is_firewall() && seconds(fault.at_ms + fault.for_ms) + AFTERMATH < from;
+            seconds(fault.at_ms) > until || has_ended
         })
     }
 
@@ -188,8 +210,78 @@ impl Facts<'_> {
                 Some(FaultKind::Loss(_)) => false,
                 Some(FaultKind::Pause) if fault.for_ms <= 1_000 => false,
                 Some(FaultKind::CutFrom(peer)) => is_party(&fault.member) && is_party(peer),
+                Some(FaultKind::Firewall(_)) => self.is_blocked(one, other),
                 _ => is_party(&fault.member),
             })
+    }
+
+    /// Returns whether a process has left after all faults, so that it could reach the others.
+    pub(super) fn has_left_after_faults(&self, process: usize) -> bool {
+        let Some(leave) = self.history.flushes.iter().find(|it| it.process == process && it.is_leave) else {
+            return false;
+        };
+        self.plan.faults.iter().all(|fault| match fault.kind {
+            Some(FaultKind::Reset) => seconds(fault.at_ms) < leave.began,
+            // Datagrams pass it.
+            Some(FaultKind::Firewall(_)) => true,
+            _ => seconds(fault.at_ms + fault.for_ms) + self.settle < leave.began,
+        })
+    }
+}
+
+/// Firewalls.
+impl Facts<'_> {
+    pub(super) fn has_firewall(&self) -> bool {
+        self.plan.faults.iter().any(Fault::is_firewall)
+    }
+
+    /// Returns whether a firewall separates two processes.
+    #[must_use]
+    pub fn is_blocked(&self, one: usize, other: usize) -> bool {
+        let blocks = |fault: &Fault, one: usize, other: usize| {
+            fault.member == self.name(one) && fault.blocked().iter().any(|name| name == self.name(other))
+        };
+        self.plan.faults.iter().any(|fault| blocks(fault, one, other) || blocks(fault, other, one))
+    }
+
+    /// Returns whether all faults are firewalls that break no connection: they follow all joins, and precede all traffic.
+    pub(super) fn has_only_firewalls(&self) -> bool {
+        let history = self.history;
+        let traffic =
+            history.messages.iter().map(|it| it.began).chain(history.calls.iter().map(|it| it.began));
+        let traffic = traffic.chain(history.processes.iter().filter_map(|it| it.store_opened));
+        let first = traffic.chain(history.claims.iter().map(|it| it.began)).fold(f64::INFINITY, f64::min);
+        let joined = (0..history.processes.len()).map(|it| self.since(it)).fold(0.0, f64::max);
+        self.has_firewall()
+            && self
+                .plan
+                .faults
+                .iter()
+                .all(|it| it.is_firewall() && (joined..first).contains(&seconds(it.at_ms)))
+    }
+
+    /// Returns whether all processes except this one run until the end.
+    pub(super) fn do_others_stay(&self, process: usize) -> bool {
+        (0..self.history.processes.len()).all(|other| other == process || self.stays(other))
+    }
+
+    /// Returns whether a member can relay from one process to another, and at most one that the sender may try cannot.
+    #[must_use]
+    pub fn has_relay(&self, sender: usize, receiver: usize) -> bool {
+        let others = (0..self.history.processes.len()).filter(|&it| it != sender && it != receiver);
+        let (mut blocked, relays): (Vec<usize>, Vec<usize>) =
+            others.partition(|&it| self.is_blocked(sender, it) || self.is_blocked(it, receiver));
+        // A sender that begins with a message to such a member knows that it reaches that one.
+        let first = self.history.messages.iter().find(|message| message.process == sender);
+        if let Some(Message { how: Some(How::Tell(Some(To::Named(name)))), began, .. }) = first
+            && relays.iter().any(|&relay| self.name(relay) == name)
+            && self.history.messages.iter().all(|it| it.process != sender || it.began < began + 30.0)
+        {
+            blocked.retain(|&it| !self.is_blocked(sender, it));
+        }
+        // That one has to reach the relay to which it passes the messages on.
+        let reaches_relays = |&member: &usize| relays.iter().all(|&relay| !self.is_blocked(member, relay));
+        !relays.is_empty() && blocked.len() <= 1 && blocked.iter().all(reaches_relays)
     }
 }
 
@@ -260,6 +352,15 @@ impl Facts<'_> {
         let fetched: f64 = keys.chain(broadcasts).map(f64::from).sum();
 
         let mut backlogs = BTreeMap::from([(Sent::Fetched, fetched)]);
+        // Manual: "A relay or forwarder drops what exceeds its own send queue"
+        if self.has_firewall() {
+            // Queues do not drain during a dial, and that of a relay has the copies of all senders, or for all receivers.
+            let messages = history.messages.iter().filter(|it| counts(it)).map(|it| it.bytes);
+            let all = messages.chain(history.calls.iter().map(|call| call.step.bytes));
+            let bytes = fetched + all.map(|bytes| f64::from(bytes) + OVERHEAD).sum::<f64>();
+            backlogs.extend(sent.into_iter().map(|(_, what, _)| (what, bytes * self.members.len() as f64)));
+            return backlogs;
+        }
         let mut idle_at = self.process(process).started + self.settle.max(4.0);
         let mut backlog: f64 = 0.0;
         for (at, what, bytes) in sent {

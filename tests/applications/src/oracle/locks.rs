@@ -38,6 +38,25 @@ pub(super) fn judge(facts: &Facts<'_>, verdict: &mut Verdict) {
         |until: f64| facts.is_calm_until(until) && voters.iter().all(|&it| until < facts.ending(it));
     // Manual: "The very first grant requires all voters to run together for one lease"
     let ready = voters.iter().map(|&voter| facts.since(voter)).fold(0.0, f64::max) + 2.0 * seconds(LEASE_MS);
+    // Manual: "If the voters do not respond, it fails after 1 s plus five round trips."
+    // Manual: "[`LockError::NoMajority`] or [`LockError::Mismatch`] after 2 s"
+    let reaches_voters = |process: usize, began: f64, end: f64| {
+        // The join, the connection and the request take these round trips.
+        8.0 * facts.round_trip < 2.0
+            && ready <= began
+            && facts.is_in_cluster(process, began)
+            && are_voters_up(end)
+            && end < facts.ending(process)
+    };
+    for listing in facts.history.listings.iter().filter(|it| reaches_voters(it.process, it.began, it.at)) {
+        verdict.demand(Law::Majority, listing.error.is_none(), || {
+            let member = facts.describe(listing.process);
+            (
+                Subject::Run,
+                format!("the listing of {member} at {:.3} s has got {:?}", listing.began, listing.error),
+            )
+        });
+    }
     for (number, claim) in claims.iter().enumerate() {
         let Some((end, result)) = &claim.result else { continue };
         // Manual: "its waiting claims fail with `Leaving`"
@@ -50,6 +69,10 @@ pub(super) fn judge(facts: &Facts<'_>, verdict: &mut Verdict) {
         verdict.demand(Law::Granted, !has_given_up, || {
             violation(number, format!("has failed early: {result:?}"))
         });
+        if claim.is_try && reaches_voters(claim.process, claim.began, *end) {
+            let has_majority = !matches!(result, Err(kind) if kind == "NoMajority");
+            verdict.demand(Law::Majority, has_majority, || violation(number, format!("has got {result:?}")));
+        }
         if !are_voters_up(end.max(claim.held_until) + seconds(LEASE_MS)) {
             continue;
         }

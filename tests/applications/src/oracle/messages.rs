@@ -171,6 +171,7 @@ impl Reading<'_> {
             if reported >= least && unreadable.is_empty() {
                 self.judge_lossless(sender, &owed, &delivered, verdict);
             }
+            self.judge_relays(sender, &owed, &delivered, verdict);
         }
 
         // A service has one counter for all senders.
@@ -215,6 +216,35 @@ impl Reading<'_> {
                 self.violation(sender, safe.clone(), safe.len(), "has missed")
             });
         }
+    }
+
+    /// Demands that the counters cover the messages that a relay has acknowledged, and that an inbox with room lacks.
+    fn judge_relays(&self, sender: &str, owed: &[usize], delivered: &BTreeSet<usize>, verdict: &mut Verdict) {
+        let (facts, processes) = (self.facts, &self.facts.history.processes);
+        // Only a last view has counters.
+        if !facts.has_only_firewalls()
+            || processes.iter().any(|it| it.last_view.is_none())
+            || !self.has_room_for_all()
+        {
+            return;
+        }
+        let is_lost = |number: &usize| {
+            !delivered.contains(number)
+                && !self.message(*number).is_broadcast()
+                && facts.confirmation_of(*number).is_some()
+        };
+        let lost: Vec<usize> = owed.iter().copied().filter(is_lost).collect();
+        // Manual: "A relay or forwarder drops what exceeds its own send queue, and counts it in `messages_lost`."
+        let views = processes.iter().filter_map(|process| process.last_view.as_ref());
+        let counted: u64 = views.map(|view| view.counters["messages_lost"]).sum();
+        verdict.demand(Law::Counted, lost.len() as u64 <= counted, || {
+            self.violation(
+                sender,
+                lost.clone(),
+                lost.len(),
+                &format!("lacks, with {counted} counted as lost,"),
+            )
+        });
     }
 
     fn judge_order(&self, sender: &str, verdict: &mut Verdict) {
@@ -322,7 +352,12 @@ impl Reading<'_> {
         };
         let reach = match &message.how {
             Some(How::Tell(Some(To::Named(receiver)))) if receiver != name => Reach::Never,
-            Some(How::Tell(Some(To::Nearest))) if message.process == self.inbox.process => Reach::Never,
+            Some(How::Tell(Some(To::Nearest | To::NearestFew(_))))
+                if message.process == self.inbox.process =>
+            {
+                Reach::Never
+            }
+            Some(How::Tell(Some(To::NearestFew(_)))) => Reach::Maybe,
             // Manual: "selects one of the members that serve the topic"
             Some(How::Tell(Some(To::Owner))) if self.inbox.service().is_none() => Reach::Maybe,
             Some(How::Tell(None | Some(To::AnyMatching | To::Owner))) if !is_only_choice() => Reach::Maybe,
@@ -405,6 +440,18 @@ impl Reading<'_> {
         if facts.is_calm_until(arrived) {
             return true;
         }
+        if facts.is_blocked(sender, receiver) {
+            // Manual: "It confirms only the next hop, so a message can still be lost with its relay or forwarder"
+            if !facts.has_only_firewalls() || !facts.do_others_stay(sender) {
+                return false;
+            }
+            // Manual: "After a timeout, the error names each member with unacknowledged data."
+            let can_report = facts.has_left_after_faults(sender)
+                || facts.stays(sender) && facts.has_relay(sender, receiver);
+            if confirmation.is_none() && !can_report {
+                return false;
+            }
+        }
         if message.is_broadcast() {
             // Manual: "reaches all members, including those that were partitioned for up to ten minutes"
             return facts.stays(sender) || confirmation.is_some() && facts.is_connected(sender, receiver);
@@ -416,7 +463,10 @@ impl Reading<'_> {
         // Manual: "Otherwise they log what was lost, and reachable subscribers get `Missed`."
         knew_inbox
             && !facts.has_death(sender, receiver)
-            && (facts.stays(sender) || confirmation.is_some() || facts.is_connected(sender, receiver))
+            && (facts.stays(sender)
+                || confirmation.is_some()
+                || facts.is_connected(sender, receiver)
+                || facts.has_left_after_faults(sender))
     }
 
     /// Returns the time by which a message has arrived, or its loss is known, unless a fault prevents that.
@@ -456,12 +506,17 @@ impl Reading<'_> {
         self.facts.has_forwarders() && !matches!(&message.how, Some(How::Tell(to)) if !is_many(to.as_ref()))
     }
 
-    /// Returns whether no forwarder can lose a message: no other member ends, nothing fails, and no queue is full.
+    /// Returns whether no forwarder can lose a message: no other member ends, no queue is full, and at most one pair of
+    /// members cannot connect.
     fn are_forwarders_safe(&self, sender: usize) -> bool {
         let facts = self.facts;
         let mut others =
             (0..facts.history.processes.len()).filter(|&it| facts.name(it) != facts.name(sender));
-        facts.is_calm() && facts.plan.bytes() < facts.queue_limit() && others.all(|other| facts.stays(other))
+        let blocked: usize = facts.plan.faults.iter().map(|fault| fault.blocked().len()).sum();
+        let is_alone = facts.history.messages.len() == 1 && facts.history.calls.is_empty();
+        (facts.is_calm() || facts.has_only_firewalls() && blocked == 1)
+            && (is_alone || facts.plan.bytes() < facts.queue_limit())
+            && others.all(|other| facts.stays(other))
     }
 
     /// Returns whether a message has to reach the member, given the bytes in its send queue.
@@ -481,7 +536,10 @@ impl Reading<'_> {
         }
         // Manual: "a connection is reset, as by a firewall that has forgotten it | messages in flight are lost"
         let is_connected = facts.is_connected(message.process, self.inbox.process) && !message.is_joining;
+        // Manual: "no connection can be opened for 10 s | another member *relays* the messages"
+        let is_relayed = facts.has_only_firewalls() && facts.has_relay(message.process, self.inbox.process);
         if !is_connected
+            && !is_relayed
             && !facts.is_calm_until(self.arrival(message, message.accepted().unwrap_or(message.began)))
         {
             return false;
@@ -489,11 +547,20 @@ impl Reading<'_> {
         // Manual: "`tell` returns `Full`; subscribers get `Missed`; responses wait"
         let own = f64::from(message.bytes) + OVERHEAD;
         match self.holds_back(message) {
+            // Manual: "A relay or forwarder drops what exceeds its own send queue"
+            true if facts.is_blocked(message.process, self.inbox.process) => {
+                let senders: BTreeSet<usize> = facts.history.messages.iter().map(|it| it.process).collect();
+                backlog + senders.len() as f64 * (WINDOW + own) <= facts.queue_limit()
+            }
             true => {
                 backlog + WINDOW + own.min(WINDOW) <= facts.queue_limit()
                     && facts.fits_all_queues(own + WINDOW)
             }
-            false => backlog <= facts.queue_limit() || backlog == own && facts.fits_all_queues(own),
+            // Only a fault leaves earlier messages in the queues of other members.
+            false => {
+                backlog <= facts.queue_limit()
+                    || backlog == own && (facts.is_calm() || facts.fits_all_queues(own))
+            }
         }
     }
 
@@ -526,7 +593,7 @@ impl Reading<'_> {
         let own_types = facts.member(facts.name(self.inbox.process)).newer_types;
         let is_idle = self.inbox.subscription().is_some_and(|step| step.busy_ms == 0 && step.read_ms == 0)
             && (options.max_messages, options.max_bytes, options.waits()) == (0, 0, false)
-            && facts.is_calm()
+            && (facts.is_calm() || facts.has_only_firewalls())
             && messages.clone().all(|message| {
                 message.process != self.inbox.process
                     && facts.member(facts.name(message.process)).newer_types == own_types

@@ -13,7 +13,7 @@ use std::fmt;
 
 pub use self::facts::Facts;
 use crate::history::{Flush, Place, Process};
-use crate::plan::{How, is_many};
+use crate::plan::{How, Step, is_many};
 
 macro_rules! laws {
     ($($law:ident: $promise:literal,)+) => {
@@ -42,23 +42,29 @@ laws! {
     Accounted: "Each message is delivered, reported as missed, or reported to its sender.",
     TrueMissed: "`Missed` counts only messages that were lost.",
     Lossless: "Without a fault, nothing is lost under backpressure or within the limits.",
+    Counted: "A relay counts the messages that it drops.",
     Readable: "A value of a compatible type is readable.",
     Order: "The messages of a sender keep their order, across its restarts.",
     AtMostOnce: "A handler starts at most once, unless the call is idempotent.",
     NotRun: "No handler has started if `may_have_run` is false.",
     Response: "A response belongs to its call, and a stream is whole or ends with an error.",
     Answered: "Without a fault, a call that leaves enough time gets its response.",
-    RunsToEnd: "With `run_to_end`, a handler finishes although its call is cancelled.",
+    Served: "A call fails with `NoHandler` only if no member serves its topic.",
+    Share: "One-way jobs leave most of a worker's time to waiting calls.",
+    RunsToEnd: "With `run_to_end`, a handler finishes although its call is cancelled, and each of many members runs one.",
     Cancelled: "Dropping a call drops its handler.",
     Replaced: "A service ends when its topic is served again.",
     Steady: "A repeated call is as quick as the second one.",
     Durable: "After a successful flush or leave, a write outlives its writer.",
     Current: "A reader catches up with a running writer.",
+    Ready: "`stores_ready` waits for the values of departed members, and fails only for a cause.",
     OneHolder: "A lock has one holder, and tokens rise.",
     Kept: "No lock is lost needlessly.",
     Fair: "Each of n waiters gets the lock within 2n grants.",
     Granted: "A waiter gets a free lock.",
+    Majority: "A try and a listing reach the voters that run, even before the join.",
     Flushed: "Without a fault, a flush and a leave succeed.",
+    OwnLoss: "A flush reports only the losses of its own member.",
     Rest: "Each step ends, nothing panics, and afterwards all queues are empty.",
 }
 
@@ -81,6 +87,7 @@ pub enum Subject {
         write: usize,
         reader: usize,
     },
+    Reading(usize),
     Claim(usize),
     Flush(usize),
     Run,
@@ -135,16 +142,27 @@ pub fn judge(facts: &Facts<'_>) -> Verdict {
 
 fn judge_flushes(facts: &Facts<'_>, verdict: &mut Verdict) {
     for (number, flush) in facts.history.flushes.iter().enumerate() {
-        if let Some((at, result)) = &flush.result
-            && must_succeed(facts, flush)
-        {
-            verdict.demand(Law::Flushed, result.is_ok(), || {
-                let what = if flush.is_leave { "leave" } else { "flush" };
-                let (process, error) = (facts.describe(flush.process), result.clone().unwrap_err());
-                (Subject::Flush(number), format!("the {what} of {process} has failed at {at:.3} s: {error}"))
-            });
+        let Some((at, result)) = &flush.result else { continue };
+        let violation = || {
+            let what = if flush.is_leave { "leave" } else { "flush" };
+            let (process, error) = (facts.describe(flush.process), result.clone().unwrap_err());
+            (Subject::Flush(number), format!("the {what} of {process} has failed at {at:.3} s: {error}"))
+        };
+        if must_succeed(facts, flush) {
+            verdict.demand(Law::Flushed, result.is_ok(), violation);
+        } else if has_no_data(facts, flush.process) {
+            // Manual: "It also waits for messages that it relays."
+            // Manual: "The member flushes for up to 8 s, but gives up after 4 s without progress."
+            let has_timed_out = at - flush.began >= flush.timeout.min(4.0) - 0.001;
+            verdict.demand(Law::OwnLoss, result.is_ok() || has_timed_out, violation);
         }
     }
+}
+
+/// Returns whether the program of a process neither sends nor writes, so that it can only relay.
+fn has_no_data(facts: &Facts<'_>, process: usize) -> bool {
+    let mut steps = facts.member(facts.name(process)).steps.iter();
+    steps.all(|step| matches!(step, Step::Sleep(_) | Step::Joined | Step::Subscribe(_) | Step::Flush(_)))
 }
 
 fn must_succeed(facts: &Facts<'_>, flush: &Flush) -> bool {
@@ -157,6 +175,10 @@ fn must_succeed(facts: &Facts<'_>, flush: &Flush) -> bool {
     }
     let backlog = facts.backlogs(flush.process, |_| true).into_values().fold(0.0, f64::max);
     if backlog > facts.queue_limit() {
+        return false;
+    }
+    // Manual: "A flush also fails if a member rejects key-values because of a [limit]"
+    if facts.plan.steps().any(|step| matches!(step, Step::RaiseStoreLimit(_))) {
         return false;
     }
     // Manual: "`flush` and `leave` wait up to 4 s for the join."

@@ -3,13 +3,28 @@
 use std::collections::BTreeMap;
 
 use super::{Facts, Law, Subject, Verdict};
-use crate::history::{Flush, Place, Write};
+use crate::history::{Flush, Place, Process, Write};
+use crate::plan::Step;
 
 /// Less than the bytes of departed members' key-values that a member keeps.
 const DEPARTED_BYTES: f64 = 60e6;
+/// Less than the default limit of one member's key-values.
+const STORE_BYTES: f64 = 15e6;
 
 pub(super) fn judge(facts: &Facts<'_>, verdict: &mut Verdict) {
     let history = facts.history;
+    for (number, reading) in history.readings.iter().enumerate() {
+        // Manual: "[`StoreError::Refused`] if the values of a member exceed a limit"
+        if history.bytes_sent() < STORE_BYTES {
+            verdict.demand(Law::Ready, !matches!(&reading.values, Err(kind) if kind == "Refused"), || {
+                let reader = facts.describe(reading.process);
+                (
+                    Subject::Reading(number),
+                    format!("{reader} has refused values within its limit at {:.3} s", reading.at),
+                )
+            });
+        }
+    }
     let mut places: BTreeMap<&Place, Vec<usize>> = BTreeMap::new();
     for (number, write) in history.writes.iter().enumerate() {
         places.entry(&write.place).or_default().push(number);
@@ -94,34 +109,88 @@ fn hands_over(facts: &Facts<'_>, write: &Write, flush: &Flush) -> bool {
                     && facts.is_calm_until(known)
                     && !facts.has_death(writer, holder)
             });
+            // Manual: "Key-values that are over a minute old count if all members with a store lack them."
+            let counts =
+                flush.began - at < 55.0 || flush.is_leave && is_calm && do_holders_stay(facts, flush);
             // Manual: "departed members' copies exceed `max_departed_bytes` (64 MiB), oldest first"
-            is_last_run && has_holder && flush.began - at < 55.0 && history.bytes_sent() < DEPARTED_BYTES
+            is_last_run
+                && (has_holder || is_calm && has_restarted_holder(facts, flush))
+                && counts
+                && history.bytes_sent() < DEPARTED_BYTES
         }
     }
 }
 
-/// Demands that `stores_ready` has waited for the writes to one key that its running owner had announced.
+/// Returns whether each other process with a store has ended before a flush, or runs until the end.
+fn do_holders_stay(facts: &Facts<'_>, flush: &Flush) -> bool {
+    let mut processes = facts.history.processes.iter().enumerate();
+    processes.all(|(other, process)| {
+        other == flush.process
+            || process.store_opened.is_none()
+            || facts.stays(other)
+            || process.ended.is_some_and(|ended| ended < flush.began)
+    })
+}
+
+/// Returns whether the only other member with a store has restarted before a flush, and opens its new store in time.
+fn has_restarted_holder(facts: &Facts<'_>, flush: &Flush) -> bool {
+    let processes = facts.history.processes.iter().enumerate();
+    let holders: Vec<_> =
+        processes.filter(|(number, it)| *number != flush.process && it.store_opened.is_some()).collect();
+    let [(earlier, old), (holder, new)] = holders[..] else { return false };
+    let opened = |process: &Process| process.store_opened.unwrap_or(f64::INFINITY);
+    let own = opened(facts.process(flush.process));
+    let was_known =
+        opened(old).max(own).max(facts.since(flush.process)) + facts.settle < facts.ending(earlier);
+    // Manual: "If the only member with a store restarts, a flush or leave waits 2 s for its new store."
+    old.name == new.name
+        && was_known
+        && facts.stays(holder)
+        && facts.joins_at_once(holder)
+        && new.started + 0.5 + 5.0 * facts.round_trip < flush.began
+        && opened(new) + 0.5 + 5.0 * facts.round_trip < new.started + 2.0
+}
+
+/// Demands that `stores_ready` has waited for the writes to one key that its owner had announced or handed over.
 fn judge_readings(facts: &Facts<'_>, writes: &[usize], verdict: &mut Verdict) {
     let history = facts.history;
-    for reading in history
-        .readings
-        .iter()
-        .filter(|it| facts.is_calm_until(it.at) && facts.is_in_cluster(it.process, it.began))
-    {
+    let place = &history.writes[writes[0]].place;
+    if !matches!(place, Place::Key { .. }) || writes.iter().any(|&write| history.writes[write].is_removal) {
+        return;
+    }
+    for (position, reading) in history.readings.iter().enumerate() {
+        let Ok(values) = &reading.values else { continue };
+        if !facts.is_calm_until(reading.at) || !facts.is_in_cluster(reading.process, reading.began) {
+            continue;
+        }
+        let lacks = |number: usize| {
+            format!("{} lacks write {number} after `stores_ready`", facts.describe(reading.process))
+        };
         // Manual: "the copies have all changes that the live members had announced"
         let is_announced = |&&number: &&usize| {
             let write = &history.writes[number];
             write.at.max(facts.since(write.process)) + facts.settle < reading.began
                 && reading.at < facts.ending(write.process)
         };
-        let Some(&number) = writes.iter().rfind(is_announced) else { continue };
-        let place = &history.writes[number].place;
-        if matches!(place, Place::Key { .. }) && !writes.iter().any(|&write| history.writes[write].is_removal)
+        if let Some(&number) = writes.iter().rfind(is_announced) {
+            verdict.demand(Law::Current, values.get(place) >= Some(&number), || {
+                (Subject::Write { write: number, reader: reading.process }, lacks(number))
+            });
+        }
+        let opened = facts.process(reading.process).store_opened.unwrap_or(reading.began);
+        let is_handed_over = |&&number: &&usize| {
+            let ended = facts.process(history.writes[number].process).ended;
+            ended.is_some_and(|ended| ended + facts.settle < opened) && must_last(facts, number)
+        };
+        // Manual: "`stores_ready` waits at most a second for the values of departed members."
+        // Manual: "It is requested again each minute, or when there is room."
+        let mut steps = facts.member(facts.name(reading.process)).steps.iter();
+        if reading.at < opened + 1.0
+            && !steps.any(|step| matches!(step, Step::RaiseStoreLimit(_)))
+            && let Some(&number) = writes.iter().rfind(is_handed_over)
         {
-            verdict.demand(Law::Current, reading.values.get(place) >= Some(&number), || {
-                let text =
-                    format!("{} lacks write {number} after `stores_ready`", facts.describe(reading.process));
-                (Subject::Write { write: number, reader: reading.process }, text)
+            verdict.demand(Law::Ready, values.get(place) >= Some(&number), || {
+                (Subject::Reading(position), lacks(number))
             });
         }
     }

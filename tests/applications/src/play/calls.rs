@@ -222,7 +222,7 @@ impl<N: Number> Server<N> {
         let job = if order.is_call { Job::Call(position) } else { Job::Message(position) };
         let (began, handler) = (process.now(), process.history().handlers.len());
         process.history().handlers.push(Handler { inbox: *inbox, job, began, finished: None });
-        process.sleep(step.work_ms).await;
+        process.sleep(step.work_ms + if order.is_call { 0 } else { step.job_ms }).await;
         let now = process.now();
         process.history().handlers[handler].finished = Some(now);
         match step.failure {

@@ -17,6 +17,7 @@ pub(super) fn dest(to: Option<&To>, key: usize) -> Dest<'static> {
         Some(To::Matching) => Dest::matching(&|_| true),
         Some(To::AnyMatching) => Dest::any_matching(&|_| true),
         Some(To::Nearest) => Dest::Nearest(1_000),
+        Some(To::NearestFew(count)) => Dest::Nearest(*count as usize),
     }
 }
 

@@ -1,4 +1,5 @@
-//! Plays a plan on `adapter-sim`. The comparison compiles this folder once for each release, as `super::adapter`.
+//! Plays a plan on `adapter-sim`. The comparison compiles this folder once for each release, as `super::adapter`
+//! and `super::simulator`.
 
 mod calls;
 mod messages;
@@ -17,6 +18,7 @@ use applications::plan::{Fault, FaultKind, Member, Plan};
 
 use self::process::Process;
 use super::adapter::{self, Cluster, Instant, Kernel, Link, MemberId, Name, NodeId};
+use super::simulator::fault::{Firewall, Paths};
 
 const DAY: Duration = Duration::from_secs(24 * 3_600);
 /// Interval at which the run looks for its end.
@@ -108,7 +110,6 @@ fn spawn_members(cluster: &mut Cluster, world: &Arc<World>) -> Vec<Node> {
     cluster.network.set_links(link(plan.latency_ms, 0));
     let bandwidth = (plan.kb_per_second > 0).then(|| u64::from(plan.kb_per_second) * 1_000);
     cluster.network.set_stream_bandwidth(bandwidth);
-    cluster.seeds = Some(plan.seed_names());
     cluster.exits = true;
     if plan.forwards {
         cluster.talk.max_direct = 2;
@@ -117,6 +118,7 @@ fn spawn_members(cluster: &mut Cluster, world: &Arc<World>) -> Vec<Node> {
     for (name, member) in plan.names() {
         // After the links and the faults are in place.
         cluster.start_after = millis(member.start_ms) + Duration::from_nanos(1);
+        cluster.seeds = Some(member.seed.clone().map_or_else(|| plan.seed_names(), |seed| vec![seed]));
         cluster.uptime = DAY * member.uptime_days;
         cluster.zone = member.other_zone.then(|| "other".into());
         cluster.state_file = member.state_file;
@@ -167,6 +169,10 @@ fn schedule_fault(cluster: &mut Cluster, world: &Arc<World>, nodes: &[Node], fau
             let other = find(other).id;
             cluster.at(begin, move |cluster| cluster.network.partition(&[&[id], &[other]]));
             cluster.at(end, move |cluster| cluster.network.reunite(&[&[id], &[other]]));
+        }
+        Some(FaultKind::Firewall(others)) => {
+            let paths = Paths::between(&[vec![id], others.iter().map(|other| find(other).id).collect()]);
+            cluster.at(begin, move |cluster| cluster.network.add_rule(Firewall::datagrams_only(paths)));
         }
         Some(FaultKind::Pause) => {
             cluster.at(begin, move |cluster| cluster.pause(id));

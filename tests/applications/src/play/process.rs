@@ -115,9 +115,11 @@ impl<N: Number> Process<N> {
                 Step::Call(step) => self.call(step).await,
                 Step::OpenStore => drop(self.open_store()),
                 Step::StoresReady => self.wait_for_stores().await,
+                Step::RaiseStoreLimit(bytes) => self.raise_store_limit(bytes).await,
                 Step::WriteKeys(step) => self.write_keys(step).await,
                 Step::WriteChannels(step) => self.write_channels(step).await,
                 Step::Lock(step) => self.lock(step).await,
+                Step::ListLocks => self.list_locks().await,
                 Step::Flush(timeout) => {
                     let flush = self.begin_flush(false, timeout);
                     let result = self.handle.flush(millis(timeout)).await;

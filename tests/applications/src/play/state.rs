@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use applications::history::{Claim, Place, Reading, Write};
+use applications::history::{Claim, Listing, Place, Reading, Write};
 use applications::{LOCK_WAIT_MS, plan};
 
 use super::adapter::talk::{Lease, OwnStore, StoreConfig};
@@ -49,9 +49,21 @@ impl<N: Number> Process<N> {
 
     pub(super) async fn wait_for_stores(&self) {
         let began = self.now();
-        if self.open_store().is_some() && self.handle.stores_ready().await.is_ok() {
-            let reading = Reading { process: self.id, began, at: self.now(), values: self.read_values() };
+        if self.open_store().is_some() {
+            let values = self.handle.stores_ready().await.map(|()| self.read_values()).map_err(kind);
+            let reading = Reading { process: self.id, began, at: self.now(), values };
             self.history().readings.push(reading);
+        }
+    }
+
+    /// The store counts as open only once it has the default limit.
+    pub(super) async fn raise_store_limit(&self, bytes: u32) {
+        if self.unless_leaving(self.handle.store(StoreConfig::new().max_bytes(bytes as usize))).is_some() {
+            let _refused = self.handle.stores_ready().await;
+            self.unless_leaving(
+                self.handle.with(|talk, now| talk.configure_store(now, |_| StoreConfig::new())),
+            );
+            self.wait_for_stores().await;
         }
     }
 
@@ -122,6 +134,14 @@ impl<N: Number> Process<N> {
             values.insert(Place::Channel(state.channel.to_string()), write_of(&state.value));
         }
         values
+    }
+
+    pub(super) async fn list_locks(&self) {
+        let began = self.now();
+        let error =
+            self.locks.as_ref().expect("a plan with this step has voters").list().await.err().map(kind);
+        let listing = Listing { process: self.id, began, at: self.now(), error };
+        self.history().listings.push(listing);
     }
 
     pub(super) async fn lock(&self, step: plan::Lock) {

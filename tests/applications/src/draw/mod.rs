@@ -2,9 +2,13 @@
 //!
 //! A plan has one or two subjects. Each subject has a *provider* step, such as a subscription, and *user* steps, such as a burst
 //! of messages. Members get one side or both, and a life: as a service, as one that is deployed again, or as a script.
+//! Some seeds have a [`Situation`] instead, whose members have further roles.
+
+mod situations;
 
 use adapter_sim::{Rng, Seed};
 
+pub use self::situations::Situation;
 use crate::plan::{
     Call, CallOption, End, Failure, Fault, FaultKind, How, Inbox, Lock, Member, Plan, Send, Serve, Step,
     Subscribe, To, Way, WhenFull, Write, is_many,
@@ -77,8 +81,13 @@ impl Plan {
     #[must_use]
     pub fn draw(seed: u64) -> Self {
         let mut draw = Draw::new(seed);
+        let situation = Situation::of(seed);
         loop {
-            let mut plan = Self { schedule: seed, ..draw.plan() };
+            let plan = match situation {
+                Some(situation) => draw.situation(situation),
+                None => draw.plan(),
+            };
+            let mut plan = Self { schedule: seed, ..plan };
             // Costly plans are rarer in proportion, or a few of them would take most of the time.
             let affordable = if matches!(draw.load, Load::Light | Load::Bursts(_)) { 15e6 } else { 300e6 };
             if draw.rng.chance((affordable / plan.bytes()).min(1.0)) {
@@ -439,6 +448,7 @@ impl Draw {
             failure: self.rng.chance(self.options).then(|| self.pick(&[Failure::Refuse, Failure::Nested])),
             bytes: if self.rng.chance(0.3) { self.burst(role, 15 * MB).bytes / 10 } else { 0 },
             parts: 0,
+            job_ms: 0,
         };
         if role.subject == Subject::Streams {
             let Burst { count, bytes, .. } = self.burst(role, MB);
