@@ -92,6 +92,8 @@ impl Plan {
             let affordable = if matches!(draw.load, Load::Light | Load::Bursts(_)) { 15e6 } else { 300e6 };
             if draw.rng.chance((affordable / plan.bytes()).min(1.0)) {
                 draw.add_rare_options(&mut plan);
+                // With two direct receivers, the limit of hops lets a message reach only about 16 members.
+                plan.forwards &= !matches!(situation, Some(Situation::FanOut)) || plan.names().len() < 10;
                 return plan;
             }
         }
