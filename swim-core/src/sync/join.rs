@@ -56,6 +56,8 @@ pub(super) struct Seed {
     checks: u32,
     /// Set if the seed was tried in this round.
     is_tried: bool,
+    /// Set once it has acked a ping.
+    has_acked: bool,
     /// Result of the last attempt since the seed was last passed to [`Node::join`](crate::Node::join).
     pub(super) result: Option<Result<(), JoinFailure>>,
 }
@@ -79,7 +81,14 @@ impl Join {
         for addr in addrs.rev().take(SEEDS_MAX) {
             let known =
                 self.seeds.iter().position(|seed| seed.addr == addr).map(|place| self.seeds.remove(place));
-            let seed = known.unwrap_or(Seed { addr, member: None, checks: 0, is_tried: false, result: None });
+            let seed = known.unwrap_or(Seed {
+                addr,
+                member: None,
+                checks: 0,
+                is_tried: false,
+                has_acked: false,
+                result: None,
+            });
             self.seeds.insert(0, Seed { result: None, ..seed });
         }
         self.seeds.truncate(SEEDS_MAX);
@@ -102,6 +111,10 @@ impl Join {
     /// Returns whether this is a seed whose last attempt has failed.
     pub(super) fn has_failed(&self, addr: &Addr) -> bool {
         self.seeds.iter().any(|seed| seed.addr == *addr && matches!(seed.result, Some(Err(_))))
+    }
+
+    pub(super) fn has_acked(&self, addr: &Addr) -> bool {
+        self.seeds.iter().any(|seed| seed.addr == *addr && seed.has_acked)
     }
 
     /// Returns the next seed to try in this round.
@@ -251,6 +264,9 @@ impl Sync {
     pub(super) fn join_by_datagram(&mut self, cx: &mut Context, seed: Recipient) {
         if !self.needs_seeds(cx) || cx.is_leaving() {
             return;
+        }
+        if let Some(known) = self.join.seed_mut(&seed.addr) {
+            known.has_acked = true;
         }
         if cx.is_live(seed.id) {
             // The members have found this node already.

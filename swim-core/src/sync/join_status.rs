@@ -120,7 +120,7 @@ impl Sync {
         } else if is_seed_responding(cx) {
             // The table of a large cluster takes a while on a slow link.
             JoinStatus::Joining { until: if is_late { None } else { Some(until) } }
-        } else if knows_others() && (is_late || self.have_seeds_failed()) {
+        } else if knows_others() && (is_late || self.have_seeds_failed() && !self.awaits_acked_seed(cx)) {
             // Members have found this node. Before its seeds have failed, it may know only a few of them.
             JoinStatus::Joined
         } else if !is_late {

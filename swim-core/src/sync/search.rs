@@ -187,6 +187,11 @@ impl Sync {
         cx.timers.set(Timer::Search, next.min(deadline));
     }
 
+    /// Returns whether a seed has acked a ping, and may soon send its table. The gossip on that ack names only a few members.
+    pub(super) fn awaits_acked_seed(&self, cx: &Context) -> bool {
+        awaited_attempts(cx).any(|(addr, _)| self.join.has_acked(addr))
+    }
+
     /// Records that the node knows its cluster, as far as anyone can tell, which ends a search.
     fn complete_join(&mut self, cx: &mut Context) {
         self.first_join.on_joined();

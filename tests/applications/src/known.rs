@@ -2,7 +2,7 @@
 //!
 //! A switch names its trigger as narrowly as the applications can see it. `known/NAME.json` is a plan that shows the fault.
 
-use crate::history::{Call, Inbox, Item, Message, Place, Process, Write, seconds};
+use crate::history::{Call, Inbox, Item, Message, Place, Write, seconds};
 use crate::oracle::{Facts, Law, Subject, Violation};
 use crate::plan::{How, To};
 
@@ -23,8 +23,6 @@ enum Trigger {
     Pair(fn(&Facts<'_>, &Inbox, [&Message; 2]) -> bool),
     Write(fn(&Facts<'_>, &Write) -> bool),
     Call(fn(&Facts<'_>, &Call) -> bool),
-    /// For the process that has sent or called.
-    Process(fn(&Facts<'_>, usize) -> bool),
 }
 
 impl Switch {
@@ -46,11 +44,6 @@ impl Switch {
             }
             (Trigger::Write(is), Subject::Write { write, .. }) => is(facts, &history.writes[*write]),
             (Trigger::Call(is), Subject::Call(call)) => is(facts, &history.calls[*call]),
-            (Trigger::Process(is), Subject::Messages { messages, .. }) => {
-                messages.iter().any(|&it| is(facts, history.messages[it].process))
-            }
-            (Trigger::Process(is), Subject::Send(message)) => is(facts, history.messages[*message].process),
-            (Trigger::Process(is), Subject::Call(call)) => is(facts, history.calls[*call].process),
             _ => false,
         }
     }
@@ -205,18 +198,6 @@ pub const SWITCHES: &[Switch] = &[
             let processes = 0..facts.history.processes.len();
             let relays = processes.filter(|&relay| counter(facts, relay, "messages_forwarded") > Some(0));
             facts.is_blocked(message.process, inbox.process) && relays.count() > 1
-        }),
-    },
-    Switch {
-        name: "N18",
-        fault: "Of several members that start before their only seed, one can complete its join without the cluster's topics.",
-        laws: &[Law::Accepted, Law::Accounted, Law::Answered, Law::Served, Law::RunsToEnd],
-        trigger: Trigger::Process(|facts, process| {
-            let member = facts.member(facts.name(process));
-            let is_late_seed = |it: &Process| {
-                Some(&it.name) == member.seed.as_ref() && it.started > facts.process(process).started
-            };
-            member.copies > 0 && facts.history.processes.iter().any(is_late_seed)
         }),
     },
     Switch {
