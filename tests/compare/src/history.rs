@@ -17,7 +17,8 @@ pub fn measure(plan: &Plan, history: &History) -> Run {
     for claim in &history.claims {
         // A try has to fail once another member has its turn, which a release that starves waiters puts off.
         let is_turn_of = |other: &Claim| {
-            other.process != claim.process && other.began <= claim.began && claim.began < other.held_until
+            let ended = claim.result.as_ref().map_or(claim.began, |(at, _)| *at);
+            other.process != claim.process && other.began <= ended && claim.began < other.held_until
         };
         if matches!(&claim.result, Some((_, Err(kind))) if kind == "Held")
             && history.claims.iter().any(is_turn_of)
