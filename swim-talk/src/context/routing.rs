@@ -165,6 +165,11 @@ impl Context {
         if is_valid { Some(member) } else { None }
     }
 
+    /// Returns whether the relay of a member was chosen just now.
+    pub(crate) fn has_new_relay(&self, to: MemberId) -> bool {
+        self.relays.get(&to).is_some_and(|relay| relay.until == self.now + RELAY_TIME)
+    }
+
     /// Returns the members that have a relay, whether or not the next message would take it.
     pub(crate) fn relayed_members(&self) -> impl Iterator<Item = MemberId> {
         self.relays.iter().filter(|(_, relay)| self.now < relay.until).map(|(&member, _)| member)
@@ -194,7 +199,7 @@ impl Context {
             return Some(relay);
         }
         let last = self.relays.remove(&to).map(|relay| relay.member);
-        let is_candidate = |member| member != to && Some(member) != last;
+        let is_candidate = |member| member != to && member != failed && Some(member) != last;
         let random = self.node.random();
         let peer = self.links.random_peer(random, |peer| is_candidate(peer) && self.is_forwarder(peer));
         // With three members, an expired relay is the only one.

@@ -11,7 +11,7 @@ use super::{Publisher, RETRY, SentSeries, SeriesKey};
 use crate::context::Context;
 use crate::dest::SendError;
 use crate::header::{Header, Payload, SeqNo};
-use crate::links::Lane;
+use crate::links::{Lane, Ticket};
 use crate::topic::TopicKey;
 
 /// Maximum number of times that the last sequence numbers are sent.
@@ -40,13 +40,15 @@ pub(super) struct Unconfirmed {
     /// Time at which the last sequence numbers are sent.
     due: Instant,
     repeats: u32,
+    /// The last message that was queued when the numbers were last sent.
+    sent: Option<Ticket>,
 }
 
 impl Publisher {
     /// Schedules sending the last sequence numbers to readers.
     pub(super) fn mark_unconfirmed(&mut self, now: Instant, readers: Readers, delay: Duration) {
         let since = self.unconfirmed.get(&readers).map_or(now - RECENT, |unconfirmed| unconfirmed.since);
-        self.unconfirmed.insert(readers, Unconfirmed { since, due: now + delay, repeats: 0 });
+        self.unconfirmed.insert(readers, Unconfirmed { since, due: now + delay, repeats: 0, sent: None });
         self.schedule_retry(now + delay);
     }
 
@@ -68,6 +70,9 @@ impl Publisher {
 
     /// Handles the failure of all dials of a lane, after its messages have taken a relay or were given up.
     pub(crate) fn on_unreachable(&mut self, cx: &mut Context, member: MemberId, lane: Lane) {
+        if cx.has_new_relay(member) {
+            self.windows.on_relayed(cx.now, member);
+        }
         // The window must still count messages that will be read. Each redial would otherwise admit another one.
         if lane == Lane::Quick || cx.relay_to(member, lane).is_some() {
             let readers = cx.reached_through(member);
@@ -121,7 +126,10 @@ impl Publisher {
                 }
                 continue;
             }
-            if unconfirmed.due <= cx.now && self.is_sending_to_forwarders(cx, readers) {
+            if unconfirmed.due <= cx.now
+                && (self.is_sending_to_forwarders(cx, readers)
+                    || is_sending_to_relay(cx, readers, unconfirmed))
+            {
                 unconfirmed.due = cx.now + REPEAT_DELAY;
             }
             if unconfirmed.due <= cx.now {
@@ -133,6 +141,7 @@ impl Publisher {
                     unconfirmed.due = cx.now + RETRY;
                 } else {
                     unconfirmed.repeats += 1;
+                    unconfirmed.sent = Some(cx.links.lanes.last_ticket);
                     unconfirmed.due = cx.now + REPEAT_DELAY * 2_u32.pow(unconfirmed.repeats);
                 }
                 if sent == Ok(0) || unconfirmed.repeats == REPEATS_MAX {
@@ -234,4 +243,11 @@ impl Publisher {
         };
         Payload::new(header, Bytes::new())
     }
+}
+
+/// Returns whether the last numbers are still on their way to a relay. A repetition takes another one, and so do later messages,
+/// which would overtake those before the numbers.
+fn is_sending_to_relay(cx: &Context, readers: Readers, unconfirmed: Unconfirmed) -> bool {
+    let (Readers::One(member), Some(sent)) = (readers, unconfirmed.sent) else { return false };
+    cx.relay_to(member, Lane::Bulk).is_some_and(|relay| cx.links.last_progress_of(relay, sent).is_some())
 }

@@ -26,6 +26,8 @@ use crate::topic::TopicKey;
 /// Time after which a subscriber that does not read is skipped. Includes the interval of its reports, because the last
 /// one may be that much older than the last message read.
 const SKIP_AFTER: Duration = Duration::from_secs(10).saturating_add(READ_INTERVAL);
+/// Time in which a subscriber finds out that it cannot dial this member, and chooses a relay for its reports.
+const RELAY_SEARCH: Duration = Duration::from_secs(10);
 /// Number of bytes that a message counts besides its body.
 const MESSAGE_OVERHEAD: u64 = 64;
 
@@ -131,6 +133,15 @@ fn is_full(unread: u64, size: u64, limit: u64) -> bool {
 impl Wait {
     fn is_skipped(self, now: Instant) -> bool {
         matches!(self, Self::Since { progress, .. } if now.since(progress) >= SKIP_AFTER)
+    }
+
+    /// A skipped subscriber stays skipped, because each further relay would stall the sender again.
+    fn prolong_for_relay(&mut self, now: Instant) {
+        if !self.is_skipped(now)
+            && let Self::Since { progress, .. } = self
+        {
+            *progress = now + RELAY_SEARCH;
+        }
     }
 
     /// Starts or continues to wait for a member.
@@ -303,6 +314,18 @@ impl Windows {
             self.topics.remove(&topic);
         }
         if has_read_more { opened } else { Opened::None }
+    }
+
+    /// Prolongs the waits for a subscriber whose messages have just taken a relay. It could read nothing during the dials.
+    pub(crate) fn on_relayed(&mut self, now: Instant, to: MemberId) {
+        for windows in self.topics.values_mut() {
+            if let Some(Reader { window: Window::Own(wait), .. }) = windows.readers.get_mut(&to) {
+                wait.prolong_for_relay(now);
+            }
+        }
+        for (_, window) in self.shared.range_mut((to, 0)..=(to, TopicKey::MAX)) {
+            window.wait.prolong_for_relay(now);
+        }
     }
 
     /// Opens the windows of a subscriber after a link broke: messages in flight are lost, and will not be read.

@@ -168,39 +168,6 @@ pub const SWITCHES: &[Switch] = &[
         }),
     },
     Switch {
-        name: "N15",
-        fault: "A sender chooses the relay again that it has just failed to dial, and gives a message up.",
-        laws: &[Law::Lossless],
-        trigger: Trigger::Message(|facts, inbox, message| {
-            let is_blocked = |other: usize| facts.is_blocked(message.process, other);
-            is_blocked(inbox.process)
-                && counter(facts, message.process, "messages_lost") != Some(0)
-                && counter(facts, message.process, "queues_full").unwrap_or(0) == 0
-                && (0..facts.history.processes.len()).any(|other| other != inbox.process && is_blocked(other))
-        }),
-    },
-    Switch {
-        name: "N16",
-        fault: "A publisher skips a subscriber behind a firewall whose first credit needs over 10 s to find a relay.",
-        laws: &[Law::Lossless],
-        trigger: Trigger::Message(|facts, inbox, message| {
-            let mut own = facts.history.messages.iter().filter(|it| it.process == message.process);
-            let has_timed_out = own
-                .any(|it| it.began <= message.began && it.accepted().is_some_and(|at| at - it.began > 9.0));
-            facts.is_blocked(message.process, inbox.process) && inbox.options().waits() && has_timed_out
-        }),
-    },
-    Switch {
-        name: "N17",
-        fault: "A sender changes its relay while the last one still has messages, which are then overtaken and lost.",
-        laws: &[Law::Lossless, Law::Counted],
-        trigger: Trigger::Message(|facts, inbox, message| {
-            let processes = 0..facts.history.processes.len();
-            let relays = processes.filter(|&relay| counter(facts, relay, "messages_forwarded") > Some(0));
-            facts.is_blocked(message.process, inbox.process) && relays.count() > 1
-        }),
-    },
-    Switch {
         name: "N19",
         fault: "A message that exceeds the queue of its relay causes no `Missed` if its sender leaves right afterwards.",
         laws: &[Law::Accounted],
