@@ -282,7 +282,7 @@ exemptions! {
     }
     FalseDeath = "false-death" {
         cause: "One of two running members has declared the other one dead.",
-        end: "It covers only what was sent before it considers that member alive again, or on a connection that it has closed for that.",
+        end: "It covers only what was sent before it considers that member alive again, and both ends have closed their connections.",
         reason: "A member closes its connections to a dead one.",
         manual: "messaging.md", "A message can be lost silently just after subscribing, or while the subscriber is declared dead.",
     }
