@@ -119,6 +119,8 @@ enum Wait {
         progress: Instant,
         /// The last message that was queued before the wait.
         queued: Ticket,
+        /// Set once the wait was prolonged for a relay.
+        is_prolonged: bool,
     },
 }
 
@@ -135,21 +137,24 @@ impl Wait {
         matches!(self, Self::Since { progress, .. } if now.since(progress) >= SKIP_AFTER)
     }
 
-    /// A skipped subscriber stays skipped, because each further relay would stall the sender again.
+    /// Only once, because a sender keeps changing its relay while a subscriber is silent.
     fn prolong_for_relay(&mut self, now: Instant) {
         if !self.is_skipped(now)
-            && let Self::Since { progress, .. } = self
+            && let Self::Since { progress, is_prolonged: is_prolonged @ false, .. } = self
         {
-            *progress = now + RELAY_SEARCH;
+            (*progress, *is_prolonged) = (now + RELAY_SEARCH, true);
         }
     }
 
     /// Starts or continues to wait for a member.
     fn extend(&mut self, peers: &impl Peers, member: MemberId) {
         match self {
-            Self::No => *self = Self::Since { progress: peers.now(), queued: peers.last_ticket() },
+            Self::No => {
+                *self =
+                    Self::Since { progress: peers.now(), queued: peers.last_ticket(), is_prolonged: false }
+            }
             // It cannot read what is still on its way, however long that takes on a slow link.
-            Self::Since { progress, queued } => {
+            Self::Since { progress, queued, .. } => {
                 if let Some(last) = peers.last_progress_of(member, *queued) {
                     *progress = last.max(*progress);
                 }

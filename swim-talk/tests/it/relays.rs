@@ -2,7 +2,7 @@
 
 use sim::fault::{Firewall, Paths};
 use sim::{Cluster, NodeId};
-use swim_talk::{Bytes, CallOptions, Delivery, Dest, SubscribeOptions, TopicId, WhenFull};
+use swim_talk::{Bytes, CallOptions, Delivery, Dest, SendError, SubscribeOptions, TopicId, WhenFull};
 
 use crate::app::{App, Apps as _, ECHO, cluster, forwarding, id, member, ms, run};
 use crate::lifetime::flush;
@@ -97,6 +97,21 @@ fn a_failed_dial_does_not_open_the_window_of_a_subscriber_behind_a_relay() {
     cluster.read(nodes[1]);
     run(&mut cluster, ms(5_000));
     assert_eq!(cluster.tell(nodes[0], Dest::All, TOPIC, vec![0; 100_000].into()), Ok(1));
+}
+
+#[test]
+fn a_subscriber_behind_a_relay_that_reads_nothing_is_skipped_within_30_s() {
+    let (mut cluster, nodes, _) = cluster(1, 3);
+    subscribe(&mut cluster, &nodes[1..2], WhenFull::Wait);
+    block(&mut cluster, &nodes[..1], &nodes[1..2]);
+    cluster.with(nodes[1], |app, _| app.reads = false);
+    while cluster.tell(nodes[0], Dest::All, TOPIC, vec![0; 100_000].into()).is_ok() {}
+    run(&mut cluster, ms(30_000));
+    for second in 30..150 {
+        let sent = cluster.tell(nodes[0], Dest::All, TOPIC, vec![0; 100_000].into());
+        assert_ne!(sent, Err(SendError::Full), "after {second} s");
+        run(&mut cluster, ms(1_000));
+    }
 }
 
 #[test]
