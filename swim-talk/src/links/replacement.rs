@@ -139,9 +139,8 @@ impl<T: Transport> Links<T> {
         if !link.state.can_carry() || lane.carrier != Some(stream) {
             return None;
         }
-        // Fragments are not kept, so the write of one shows that more is expected.
-        let is_sending_fragment = lane.queue.has_partial() && link.write == WriteState::Writing;
-        if !receipts.outbound.is_waiting() && !is_sending_fragment {
+        // Fragments are not kept, so a write shows that more is expected. It blocks the lane even if its message was withdrawn.
+        if !receipts.outbound.is_waiting() && link.write != WriteState::Writing {
             return None;
         }
         let timeout = match stream {
