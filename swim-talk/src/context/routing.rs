@@ -134,14 +134,24 @@ impl Context {
     fn relay(
         &mut self,
         to: MemberId,
-        failed: MemberId,
+        mut failed: MemberId,
         hops: u8,
         payload: &Payload,
     ) -> Result<(), SendError> {
-        let relay = self.choose_relay(to, failed).ok_or(SendError::Unreachable)?;
-        self.push_on_lane(relay, lane_of(payload), Payload::forward(self.id, hops, &[to], payload.encode()))?;
-        self.on_relayed(to, payload.cargo);
-        Ok(())
+        let wrapped = Payload::forward(self.id, hops, &[to], payload.encode());
+        // The dials to a relay may have failed a moment ago, too.
+        for _ in 0..HOPS_MAX {
+            let relay = self.choose_relay(to, failed).ok_or(SendError::Unreachable)?;
+            match self.push_on_lane(relay, lane_of(payload), wrapped.clone()) {
+                Ok(()) => {
+                    self.on_relayed(to, payload.cargo);
+                    return Ok(());
+                }
+                Err(SendError::Unreachable) => failed = relay,
+                Err(error) => return Err(error),
+            }
+        }
+        Err(SendError::Unreachable)
     }
 
     /// The receipt of a relay proves little if indirect probes do not reach the member either. A flush then reports it.
