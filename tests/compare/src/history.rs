@@ -2,16 +2,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use applications::history::{Claim, History, Inbox, Item, Job, Place, Reply};
+use applications::history::{Claim, Flush, History, Inbox, Item, Job, Place, Reply};
 use applications::oracle::Facts;
-use applications::plan::To;
+use applications::plan::{Fault, To};
 use applications::{Outcome, Plan};
 
 use crate::seen::{Figure, Measure, Run, Seen};
 
 pub fn measure(plan: &Plan, history: &History) -> Run {
     let mut seen = Seen::default();
-    measure_messages(history, &mut seen);
+    measure_messages(plan, history, &mut seen);
     measure_calls(history, &mut seen);
     measure_state(history, &mut seen);
     for claim in &history.claims {
@@ -43,7 +43,8 @@ pub fn measure(plan: &Plan, history: &History) -> Run {
         let what = if flush.is_leave { "leave" } else { "flush" };
         seen.expect(what, 1);
         if let Some((at, Ok(()))) = flush.result {
-            seen.end(what, Ok(at - flush.began));
+            let is_timed = !has_restarted_holder(history, flush) && !has_relayed_backpressure(plan, history);
+            seen.end(what, Ok(if is_timed { at - flush.began } else { 0.0 }));
         }
     }
     let mut run = seen.into_run(history.trace_hash);
@@ -56,9 +57,27 @@ pub fn measure(plan: &Plan, history: &History) -> Run {
     run
 }
 
+/// Returns whether a member with a store has restarted before a flush of key-values. Before 0.10, the flush succeeded without
+/// waiting for the new store, so the only copy could end with its writer.
+fn has_restarted_holder(history: &History, flush: &Flush) -> bool {
+    let holders = history.processes.iter().filter(|it| it.store_opened.is_some());
+    let mut ended = holders.filter(|it| it.ended.is_some_and(|ended| ended <= flush.began));
+    history.writes[..flush.writes]
+        .iter()
+        .any(|it| it.process == flush.process && matches!(it.place, Place::Key { .. }))
+        && ended
+            .any(|old| history.processes.iter().any(|new| new.name == old.name && new.started > old.started))
+}
+
+/// Returns whether a subscriber applies backpressure beside a firewall. Before 0.10, each failed dial opened its window, so its
+/// publisher did not wait as promised.
+fn has_relayed_backpressure(plan: &Plan, history: &History) -> bool {
+    plan.faults.iter().any(Fault::is_firewall) && history.inboxes.iter().any(|it| it.options().waits())
+}
+
 /// Each message is an attempt for each member that ever has an inbox for its topic. One that coalesces reads fewer messages of a
 /// quicker sender, so only its laws count.
-fn measure_messages(history: &History, seen: &mut Seen) {
+fn measure_messages(plan: &Plan, history: &History, seen: &mut Seen) {
     let name = |inbox: usize| history.processes[history.inboxes[inbox].process].name.as_str();
     let mut arrivals = BTreeMap::new();
     let counts = |inbox: &Inbox| !inbox.subscription().is_some_and(|step| step.coalesce);
@@ -87,8 +106,9 @@ fn measure_messages(history: &History, seen: &mut Seen) {
             seen.end("send", result.clone().map(|()| 0.0));
         }
     }
+    let is_timed = !has_relayed_backpressure(plan, history);
     for ((message, _), at) in arrivals {
-        seen.end(what(message), Ok(at - history.messages[message].began));
+        seen.end(what(message), Ok(if is_timed { at - history.messages[message].began } else { 0.0 }));
     }
 }
 
