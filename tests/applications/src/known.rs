@@ -4,7 +4,7 @@
 
 use crate::history::{Call, Inbox, Item, Message, Place, Write, seconds};
 use crate::oracle::{Facts, Law, Subject, Violation};
-use crate::plan::{How, To};
+use crate::plan::{How, Step, To};
 
 /// A known fault.
 pub struct Switch {
@@ -58,7 +58,7 @@ fn counter(facts: &Facts<'_>, process: usize, name: &str) -> Option<u64> {
 pub const SWITCHES: &[Switch] = &[
     Switch {
         name: "N6",
-        fault: "If a leave times out, broadcasts that have reached no member are not reported as missed.",
+        fault: "If a leave times out, broadcasts and messages from before the join that have reached no member are not reported as missed.",
         laws: &[Law::Accounted],
         trigger: Trigger::Message(|facts, _, message| {
             let mut leaves =
@@ -67,7 +67,7 @@ pub const SWITCHES: &[Switch] = &[
             let sender = facts.process(message.process);
             let is_slow =
                 sender.ending.zip(sender.ended).is_some_and(|(ending, ended)| ended - ending >= 4.0);
-            message.is_broadcast()
+            (message.is_broadcast() || message.is_joining)
                 && (is_slow || leaves.any(|leave| matches!(leave.result, Some((_, Err(_))))))
         }),
     },
@@ -76,7 +76,9 @@ pub const SWITCHES: &[Switch] = &[
         fault: "A broadcast follows one of its sender's next run, if the member learns of it only afterwards.",
         laws: &[Law::Order],
         trigger: Trigger::Pair(|facts, inbox, [first, second]| {
-            let is_live = inbox.opened < first.began.max(second.began) + facts.settle;
+            // One that found no subscriber is sent when the next one joins.
+            let is_live =
+                inbox.opened < first.began.max(second.began) + facts.settle || first.known.is_empty();
             first.is_broadcast() && first.process != second.process && is_live
         }),
     },
@@ -164,7 +166,9 @@ pub const SWITCHES: &[Switch] = &[
             let mut services = facts.history.inboxes.iter().filter_map(Inbox::service);
             let is_fast = services.any(|it| seconds(it.work_ms) < 0.01 + 8.0 * facts.round_trip);
             let is_new = call.began < facts.process(call.process).started + facts.settle;
-            !has_other_caller || !call.step.at_once || is_fast || is_new
+            let mut services = facts.history.inboxes.iter().filter_map(Inbox::service);
+            let takes_messages = services.any(|it| it.messages_as_requests);
+            !has_other_caller || !call.step.at_once || is_fast || is_new || takes_messages
         }),
     },
     Switch {
@@ -176,6 +180,15 @@ pub const SWITCHES: &[Switch] = &[
             facts.is_blocked(message.process, inbox.process)
                 && !facts.stays(message.process)
                 && processes.any(|relay| counter(facts, relay, "queues_full") > Some(0))
+        }),
+    },
+    Switch {
+        name: "N20",
+        fault: "The refused key-values of a departed member stay missing after the limit is raised.",
+        laws: &[Law::Durable],
+        trigger: Trigger::Write(|facts, write| {
+            matches!(write.place, Place::Key { .. })
+                && facts.plan.steps().any(|step| matches!(step, Step::RaiseStoreLimit(_)))
         }),
     },
 ];

@@ -6,7 +6,7 @@ use super::facts::{INBOX, OVERHEAD, Sent, WINDOW};
 use super::{Facts, Law, Subject, Verdict};
 use crate::BROADCAST_REPAIR;
 use crate::history::{Flush, Inbox, Item, Job, Message, seconds};
-use crate::plan::{How, Serve, To, is_many};
+use crate::plan::{Fault, How, Serve, To, is_many};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Reach {
@@ -419,6 +419,14 @@ impl Reading<'_> {
         }
         // Manual: "Messages to more than 64 members are an exception, because other members forward them."
         if self.is_forwarded(message) && !self.are_forwarders_safe(sender) {
+            return false;
+        }
+        // One of several seeds starts a new cluster, which others can join.
+        // Manual: "So does a member that is among its own seeds, while no other seed responds."
+        let seeds = &facts.plan.seeds;
+        let hits_seed =
+            |fault: &Fault| seeds.contains(&fault.member) && seconds(fault.at_ms) <= message.began;
+        if message.is_joining && seeds.len() > 1 && facts.plan.faults.iter().any(hits_seed) {
             return false;
         }
         // Manual: "If it has sent anything meanwhile, its next `flush` or `leave` fails."
