@@ -426,7 +426,8 @@ impl Reading<'_> {
         let seeds = &facts.plan.seeds;
         let hits_seed =
             |fault: &Fault| seeds.contains(&fault.member) && seconds(fault.at_ms) <= message.began;
-        if message.is_joining && seeds.len() > 1 && facts.plan.faults.iter().any(hits_seed) {
+        let is_early = message.is_joining || message.began < facts.process(sender).started + 4.0;
+        if is_early && seeds.len() > 1 && facts.plan.faults.iter().any(hits_seed) {
             return false;
         }
         // Manual: "If it has sent anything meanwhile, its next `flush` or `leave` fails."
