@@ -180,7 +180,7 @@ impl Connections {
         // Also at the second end, which loses what it writes until then.
         match first_cause {
             Cause::Network if end.carries_messages => {
-                faults.add(Exemption::BrokenConnection, scope, step.now)
+                faults.add(Exemption::BrokenConnection, scope, step.now);
             }
             // The reset may not reach the second end, as after it has changed its address.
             Cause::FalseDeath if end.carries_messages => faults.add(Exemption::FalseDeath, scope, step.now),
