@@ -175,9 +175,8 @@ impl Context {
         if is_valid { Some(member) } else { None }
     }
 
-    /// Returns whether the relay of a member was chosen just now.
-    pub(crate) fn has_new_relay(&self, to: MemberId) -> bool {
-        self.relays.get(&to).is_some_and(|relay| relay.until == self.now + RELAY_TIME)
+    pub(crate) fn relay_chosen_at(&self, to: MemberId) -> Option<Instant> {
+        self.relays.get(&to).map(|relay| relay.until - RELAY_TIME)
     }
 
     /// Returns the members that have a relay, whether or not the next message would take it.

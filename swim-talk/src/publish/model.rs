@@ -173,6 +173,10 @@ impl Peers for View {
     fn last_progress_of(&self, _: MemberId, _: Ticket) -> Option<Instant> {
         None
     }
+
+    fn relayed_since(&self, _: MemberId) -> Option<Instant> {
+        None
+    }
 }
 
 impl Scenario {

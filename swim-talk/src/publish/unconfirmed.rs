@@ -70,9 +70,6 @@ impl Publisher {
 
     /// Handles the failure of all dials of a lane, after its messages have taken a relay or were given up.
     pub(crate) fn on_unreachable(&mut self, cx: &mut Context, member: MemberId, lane: Lane) {
-        if cx.has_new_relay(member) {
-            self.windows.on_relayed(cx.now, member);
-        }
         // The window must still count messages that will be read. Each redial would otherwise admit another one.
         if lane == Lane::Quick || cx.relay_to(member, lane).is_some() {
             let readers = cx.reached_through(member);

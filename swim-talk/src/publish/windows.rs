@@ -19,15 +19,15 @@ use swim_core::{Epoch, Instant, MemberId};
 use crate::config::WINDOW;
 use crate::context::Context;
 use crate::inbox::READ_INTERVAL;
-use crate::links::Ticket;
+use crate::links::{Lane, Ticket};
 use crate::subscriptions::Receiver;
 use crate::topic::TopicKey;
 
 /// Time after which a subscriber that does not read is skipped. Includes the interval of its reports, because the last
 /// one may be that much older than the last message read.
 const SKIP_AFTER: Duration = Duration::from_secs(10).saturating_add(READ_INTERVAL);
-/// Time in which a subscriber finds out that it cannot dial this member, and chooses a relay for its reports.
-const RELAY_SEARCH: Duration = Duration::from_secs(10);
+/// Time that a new relay adds: the dials to the subscriber fail, and then those of the subscriber for its reports.
+const RELAY_SEARCH: Duration = Duration::from_secs(20);
 /// Number of bytes that a message counts besides its body.
 const MESSAGE_OVERHEAD: u64 = 64;
 
@@ -40,6 +40,8 @@ pub(crate) trait Peers {
     fn last_ticket(&self) -> Ticket;
     /// Returns the time of the last sign that the messages up to a ticket get through; `None` if none is in flight.
     fn last_progress_of(&self, member: MemberId, last: Ticket) -> Option<Instant>;
+    /// Returns the time at which the relay to a member was chosen; `None` if its messages take none.
+    fn relayed_since(&self, member: MemberId) -> Option<Instant>;
 }
 
 impl Peers for Context {
@@ -57,6 +59,10 @@ impl Peers for Context {
 
     fn last_progress_of(&self, member: MemberId, last: Ticket) -> Option<Instant> {
         self.links.last_progress_of(member, last)
+    }
+
+    fn relayed_since(&self, member: MemberId) -> Option<Instant> {
+        self.relay_to(member, Lane::Bulk).and(self.relay_chosen_at(member))
     }
 }
 
@@ -137,15 +143,6 @@ impl Wait {
         matches!(self, Self::Since { progress, .. } if now.since(progress) >= SKIP_AFTER)
     }
 
-    /// Only once, because a sender keeps changing its relay while a subscriber is silent.
-    fn prolong_for_relay(&mut self, now: Instant) {
-        if !self.is_skipped(now)
-            && let Self::Since { progress, is_prolonged: is_prolonged @ false, .. } = self
-        {
-            (*progress, *is_prolonged) = (now + RELAY_SEARCH, true);
-        }
-    }
-
     /// Starts or continues to wait for a member.
     fn extend(&mut self, peers: &impl Peers, member: MemberId) {
         match self {
@@ -154,9 +151,15 @@ impl Wait {
                     Self::Since { progress: peers.now(), queued: peers.last_ticket(), is_prolonged: false }
             }
             // It cannot read what is still on its way, however long that takes on a slow link.
-            Self::Since { progress, queued, .. } => {
+            Self::Since { progress, queued, is_prolonged } => {
                 if let Some(last) = peers.last_progress_of(member, *queued) {
                     *progress = last.max(*progress);
+                }
+                // A relay that was chosen after the subscriber was skipped does not stall the sender again.
+                let is_new = |since| since + RELAY_SEARCH > *progress && since < *progress + SKIP_AFTER;
+                // Only once, because a sender keeps changing its relay while a subscriber is silent.
+                if !*is_prolonged && peers.relayed_since(member).is_some_and(is_new) {
+                    (*progress, *is_prolonged) = (*progress + RELAY_SEARCH, true);
                 }
             }
         }
@@ -319,18 +322,6 @@ impl Windows {
             self.topics.remove(&topic);
         }
         if has_read_more { opened } else { Opened::None }
-    }
-
-    /// Prolongs the waits for a subscriber whose messages have just taken a relay. It could read nothing during the dials.
-    pub(crate) fn on_relayed(&mut self, now: Instant, to: MemberId) {
-        for windows in self.topics.values_mut() {
-            if let Some(Reader { window: Window::Own(wait), .. }) = windows.readers.get_mut(&to) {
-                wait.prolong_for_relay(now);
-            }
-        }
-        for (_, window) in self.shared.range_mut((to, 0)..=(to, TopicKey::MAX)) {
-            window.wait.prolong_for_relay(now);
-        }
     }
 
     /// Opens the windows of a subscriber after a link broke: messages in flight are lost, and will not be read.
