@@ -141,6 +141,10 @@ impl Publisher {
                     unconfirmed.sent = Some(cx.links.lanes.last_ticket);
                     unconfirmed.due = cx.now + REPEAT_DELAY * 2_u32.pow(unconfirmed.repeats);
                 }
+                if sent == Err(SendError::Unreachable) && unconfirmed.repeats == REPEATS_MAX {
+                    // No dial follows, whose failure would start the repetitions again. `RECENT` ends them.
+                    self.mark_unconfirmed(cx.now, readers, REPEAT_DELAY);
+                }
                 if sent == Ok(0) || unconfirmed.repeats == REPEATS_MAX {
                     continue;
                 }
