@@ -157,6 +157,25 @@ fn a_false_death_exempts_what_is_written_until_the_sender_notices_the_reset() {
     assert!(outcome.judgements.needed("wait", Exemption::FalseDeath) > 0, "seed 8200480");
 }
 
+/// Each repetition of the last sequence numbers is lost, and the final one is due while the lane accepts no message.
+#[test]
+fn a_loss_is_reported_after_a_minute_of_broken_connections() {
+    let text = "cluster 2 sealed with seed 8500380, watches\nrun 10 s\nat 0 ms tell n0 -> n1 10\n\
+                at 0 ms streams reset 19 % for 55.059 s\nat 400 ms readdress n1\nat 0 ms tell n1 -> n0\n\
+                at 70 s tell n0 -> n1\nrun 10 s";
+    let scenario = Scenario::parse("test", text, None).expect("a valid scenario");
+    assert_eq!(scenario.run(8_500_380, Vec::new(), Vec::new(), &mut |_| {}).explanation, None);
+}
+
+#[test]
+fn a_new_member_fetches_an_old_write_in_time() {
+    let start = "cluster 2 with watches\nat 0 ms store everyone";
+    assert_eq!(
+        violated(&format!("{start}\nat 10.196 s bounce n0 down 1 s\nat 11.091 s add 1\nrun 1 s")),
+        None
+    );
+}
+
 /// Returns the law that a known issue violates, and a scenario in which it does so for some seed.
 fn reproduction(issue: Exemption) -> (&'static str, &'static str) {
     match issue {

@@ -76,19 +76,22 @@ impl Ledger {
         self.members.insert(run.member);
     }
 
-    /// Records the end of a process. Messages to it may still reach its next run. `excuse` returns why a reader need not know
+    /// Records the end of a process. Messages to it may still reach its next run. `exemption` returns why a reader need not know
     /// that it has missed one of the process's messages.
-    pub(super) fn end(&mut self, ended: MemberRun, excuse: impl Fn(u32, &Expected) -> Option<Exemption>) {
+    pub(super) fn end(&mut self, ended: MemberRun, exemption: impl Fn(u32, &Expected) -> Option<Exemption>) {
         let MemberRun { member, run } = ended;
         for ((reader, from, _), series) in &mut self.series {
             if *reader != member && *from != member {
                 continue;
             }
-            for message in series.expected.iter_mut().filter(|message| message.exemption.is_none()) {
-                if *reader == member {
-                    message.exemption = Some(Exemption::ReceiverGone);
-                } else if message.position.0 == run {
-                    message.exemption = excuse(*reader, message);
+            for message in &mut series.expected {
+                match message.exemption {
+                    // A dropped farewell exempts only the count, and not the loss.
+                    None | Some(Exemption::DroppedFarewell) if *reader == member => {
+                        message.exemption = Some(Exemption::ReceiverGone);
+                    }
+                    None if message.position.0 == run => message.exemption = exemption(*reader, message),
+                    _ => {}
                 }
             }
             if *from == member {

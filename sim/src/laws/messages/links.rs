@@ -16,14 +16,19 @@ pub(super) struct Arrivals {
     starts: BTreeMap<(MemberRun, u64), (Instant, bool)>,
     /// Number of the last write that has arrived, by its reader and its writer.
     writes: BTreeMap<(MemberRun, MemberRun), u64>,
+    began: BTreeMap<MemberRun, Instant>,
 }
 
 /// A message for all is sent to each member that runs. Messages, broadcasts and key-values arrive within 10 s, whatever has
 /// happened to the connections before. Other laws find what never arrives, and calls that are late.
 pub(super) fn reach(arrivals: &mut Arrivals, step: &MessageStep<'_>) -> Result<(), String> {
-    let Arrivals { starts, writes } = arrivals;
+    let Arrivals { starts, writes, began } = arrivals;
     let by = step.by;
     let (what, from, number) = match *step.note {
+        Note::Began => {
+            began.insert(by, step.now);
+            return Ok(());
+        }
         Note::Sent { number, ref to, is_for_all, .. } => {
             starts.insert((by, number), (step.now, to.len() > step.max_direct));
             if is_for_all && to.len() < step.running.len() {
@@ -61,7 +66,8 @@ pub(super) fn reach(arrivals: &mut Arrivals, step: &MessageStep<'_>) -> Result<(
     } else {
         step.fault(Parties::Path { from: from.member, to: by.member }, start)
     };
-    let time = step.now.since(start);
+    // A new process fetches earlier writes.
+    let time = step.now.since(began.get(&by).map_or(start, |&began| began.max(start)));
     step.demand(time <= REACH, exemption, || {
         format!("receives {what} {number} of {from} after {time:?} without any fault")
     })

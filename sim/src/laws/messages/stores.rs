@@ -66,8 +66,9 @@ pub(super) fn store(stores: &mut Stores, step: &MessageStep<'_>) -> Result<(), S
                     })?;
                     continue;
                 }
+                // A member without its copy also passes no newer one on.
+                let is_limited = members.iter().any(|&holder| !is_compared(holder, of));
                 for &other in members.iter().filter(|&&other| other != step.by) {
-                    let is_limited = !is_compared(step.by, of) || !is_compared(other, of);
                     step.demand(copy(other, of) == own, is_limited.then_some(Exemption::StoreLimit), || {
                         format!("has other values of n{of}, which is gone, than {other}")
                     })?;
