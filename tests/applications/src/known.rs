@@ -79,7 +79,9 @@ pub const SWITCHES: &[Switch] = &[
             // One that found no subscriber is sent when the next one joins.
             let is_live =
                 inbox.opened < first.began.max(second.began) + facts.settle || first.known.is_empty();
-            first.is_broadcast() && first.process != second.process && is_live
+            // A replay of megabytes takes several fetches.
+            let is_long_replay = facts.history.bytes_sent() > 2e6;
+            first.is_broadcast() && first.process != second.process && (is_live || is_long_replay)
         }),
     },
     Switch {
@@ -150,6 +152,21 @@ pub const SWITCHES: &[Switch] = &[
             facts.is_blocked(message.process, inbox.process)
                 && !facts.has_relay(message.process, inbox.process)
                 && others.any(|relay| counter(facts, relay, "messages_lost") > Some(0))
+        }),
+    },
+    Switch {
+        name: "N21",
+        fault: "A sender changes its relay, and overtakes the messages that a relay without a connection still passes on.",
+        laws: &[Law::Lossless, Law::Counted],
+        trigger: Trigger::Message(|facts, inbox, message| {
+            let history = facts.history;
+            let mut others = (0..history.processes.len()).filter(|&other| other != message.process);
+            let has_blocked_relay = others.any(|relay| facts.is_blocked(relay, inbox.process));
+            // A failed call chooses another relay, and so does a repetition of the last sequence numbers, seconds later.
+            let has_called = history.calls.iter().any(|call| call.process == message.process);
+            let first = history.messages.iter().find(|it| it.process == message.process).unwrap_or(message);
+            let is_late = message.accepted().is_some_and(|at| at > first.began + 5.0);
+            facts.is_blocked(message.process, inbox.process) && has_blocked_relay && (has_called || is_late)
         }),
     },
     Switch {

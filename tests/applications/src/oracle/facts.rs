@@ -279,9 +279,12 @@ impl Facts<'_> {
         {
             blocked.retain(|&it| !self.is_blocked(sender, it));
         }
-        // That one has to reach the relay to which it passes the messages on.
-        let reaches_relays = |&member: &usize| relays.iter().all(|&relay| !self.is_blocked(member, relay));
-        !relays.is_empty() && blocked.len() <= 1 && blocked.iter().all(reaches_relays)
+        // That one passes the messages on to any other member, which it has to reach.
+        let reaches_all = |&member: &usize| {
+            let mut others = (0..self.history.processes.len()).filter(|&it| it != sender && it != receiver);
+            others.all(|other| !self.is_blocked(member, other))
+        };
+        !relays.is_empty() && blocked.len() <= 1 && blocked.iter().all(reaches_all)
     }
 }
 

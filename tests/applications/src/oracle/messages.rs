@@ -607,7 +607,9 @@ impl Reading<'_> {
                 message.process != self.inbox.process
                     && facts.member(facts.name(message.process)).newer_types == own_types
             });
-        if is_idle && !self.is_skipped() {
+        // The queues of several senders can arrive before the reader runs.
+        let senders: BTreeSet<usize> = messages.clone().map(|message| message.process).collect();
+        if is_idle && !self.is_skipped() && senders.len() <= 2 {
             return true;
         }
         // Manual: "10 000 messages or 4 MiB"
