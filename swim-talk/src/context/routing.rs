@@ -175,6 +175,7 @@ impl Context {
         if is_valid { Some(member) } else { None }
     }
 
+    /// Returns the time at which a member got its relay, whether or not the next message would take it.
     pub(crate) fn relay_chosen_at(&self, to: MemberId) -> Option<Instant> {
         self.relays.get(&to).map(|relay| relay.until - RELAY_TIME)
     }

@@ -19,7 +19,7 @@ use swim_core::{Epoch, Instant, MemberId};
 use crate::config::WINDOW;
 use crate::context::Context;
 use crate::inbox::READ_INTERVAL;
-use crate::links::{Lane, Ticket};
+use crate::links::Ticket;
 use crate::subscriptions::Receiver;
 use crate::topic::TopicKey;
 
@@ -40,7 +40,7 @@ pub(crate) trait Peers {
     fn last_ticket(&self) -> Ticket;
     /// Returns the time of the last sign that the messages up to a ticket get through; `None` if none is in flight.
     fn last_progress_of(&self, member: MemberId, last: Ticket) -> Option<Instant>;
-    /// Returns the time at which the relay to a member was chosen; `None` if its messages take none.
+    /// Returns the time at which the relay to a member was chosen; `None` if it has none.
     fn relayed_since(&self, member: MemberId) -> Option<Instant>;
 }
 
@@ -62,7 +62,7 @@ impl Peers for Context {
     }
 
     fn relayed_since(&self, member: MemberId) -> Option<Instant> {
-        self.relay_to(member, Lane::Bulk).and(self.relay_chosen_at(member))
+        self.relay_chosen_at(member)
     }
 }
 

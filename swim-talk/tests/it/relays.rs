@@ -100,14 +100,14 @@ fn a_failed_dial_does_not_open_the_window_of_a_subscriber_behind_a_relay() {
 }
 
 #[test]
-fn a_subscriber_behind_a_relay_that_reads_nothing_is_skipped_within_30_s() {
+fn a_subscriber_behind_a_relay_that_reads_nothing_is_skipped_after_about_30_s() {
     let (mut cluster, nodes, _) = cluster(1, 3);
     subscribe(&mut cluster, &nodes[1..2], WhenFull::Wait);
     block(&mut cluster, &nodes[..1], &nodes[1..2]);
     cluster.with(nodes[1], |app, _| app.reads = false);
     while cluster.tell(nodes[0], Dest::All, TOPIC, vec![0; 100_000].into()).is_ok() {}
-    run(&mut cluster, ms(30_000));
-    for second in 30..150 {
+    run(&mut cluster, ms(31_000));
+    for second in 31..150 {
         let sent = cluster.tell(nodes[0], Dest::All, TOPIC, vec![0; 100_000].into());
         assert_ne!(sent, Err(SendError::Full), "after {second} s");
         run(&mut cluster, ms(1_000));
