@@ -80,7 +80,9 @@ pub const SWITCHES: &[Switch] = &[
             let is_live =
                 inbox.opened < first.began.max(second.began) + facts.settle || first.known.is_empty();
             // A replay of megabytes takes several fetches.
-            let is_long_replay = facts.history.bytes_sent() > 2e6;
+            let broadcasts = facts.history.messages.iter().filter(|it| it.is_broadcast());
+            let is_long_replay = inbox.subscription().is_some_and(|step| step.replay)
+                && broadcasts.map(|it| f64::from(it.bytes)).sum::<f64>() > 2e6;
             first.is_broadcast() && first.process != second.process && (is_live || is_long_replay)
         }),
     },

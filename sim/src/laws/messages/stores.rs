@@ -66,9 +66,13 @@ pub(super) fn store(stores: &mut Stores, step: &MessageStep<'_>) -> Result<(), S
                     })?;
                     continue;
                 }
-                // A member without its copy also passes no newer one on.
-                let is_limited = members.iter().any(|&holder| !is_compared(holder, of));
+                // Known issue: "After a partial partition, its copies can differ if some members have discarded theirs."
+                let is_not_passed_on = members.iter().any(|&holder| !is_compared(holder, of))
+                    && step
+                        .fault_among(&[Exemption::Cut], Parties::Around(step.by.member), Instant::ZERO)
+                        .is_some();
                 for &other in members.iter().filter(|&&other| other != step.by) {
+                    let is_limited = !is_compared(step.by, of) || !is_compared(other, of) || is_not_passed_on;
                     step.demand(copy(other, of) == own, is_limited.then_some(Exemption::StoreLimit), || {
                         format!("has other values of n{of}, which is gone, than {other}")
                     })?;
