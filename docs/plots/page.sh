@@ -17,7 +17,7 @@ for number in 1 2 3; do
     "$swim" run --cluster shop --name "db-$number" --bind "127.0.0.$number:7946" --join 127.0.0.1:7946 --key-file "$folder/key" \
         --set role=db --set service/postgres=5432 --http "127.0.0.$number:7980" >/dev/null &
 done
-until [ -S "$folder/swim/db-1.sock" ]; do sleep 0.1; done
+for _ in $(seq 100); do [ -S "$folder/swim/db-1.sock" ] || sleep 0.1; done
 "$swim" check --rpc db-1 --expect 3 --wait 1m
 kill -9 $!
 # The trouble is reported a few seconds after the failure.
