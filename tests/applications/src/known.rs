@@ -2,7 +2,7 @@
 //!
 //! A switch names its trigger as narrowly as the applications can see it. `known/NAME.json` is a plan that shows the fault.
 
-use crate::history::{Call, Inbox, Item, Message, Place, Write, seconds};
+use crate::history::{Call, Flush, Inbox, Item, Message, Place, Reading, Write, seconds};
 use crate::oracle::{Facts, Law, Subject, Violation};
 use crate::plan::{How, Step, To};
 
@@ -23,6 +23,8 @@ enum Trigger {
     Pair(fn(&Facts<'_>, &Inbox, [&Message; 2]) -> bool),
     Write(fn(&Facts<'_>, &Write) -> bool),
     Call(fn(&Facts<'_>, &Call) -> bool),
+    Reading(fn(&Facts<'_>, &Reading) -> bool),
+    Flush(fn(&Facts<'_>, &Flush) -> bool),
 }
 
 impl Switch {
@@ -44,6 +46,8 @@ impl Switch {
             }
             (Trigger::Write(is), Subject::Write { write, .. }) => is(facts, &history.writes[*write]),
             (Trigger::Call(is), Subject::Call(call)) => is(facts, &history.calls[*call]),
+            (Trigger::Reading(is), Subject::Reading(reading)) => is(facts, &history.readings[*reading]),
+            (Trigger::Flush(is), Subject::Flush(flush)) => is(facts, &history.flushes[*flush]),
             _ => false,
         }
     }
@@ -186,8 +190,8 @@ pub const SWITCHES: &[Switch] = &[
             let is_fast = services.any(|it| seconds(it.work_ms) < 0.01 + 8.0 * facts.round_trip);
             let is_new = call.began < facts.process(call.process).started + facts.settle;
             let mut services = facts.history.inboxes.iter().filter_map(Inbox::service);
-            let takes_messages = services.any(|it| it.messages_as_requests);
-            !has_other_caller || !call.step.at_once || is_fast || is_new || takes_messages
+            let has_option = services.any(|it| it.messages_as_requests || it.one_per_member);
+            !has_other_caller || !call.step.at_once || is_fast || is_new || has_option
         }),
     },
     Switch {
@@ -208,6 +212,62 @@ pub const SWITCHES: &[Switch] = &[
         trigger: Trigger::Write(|facts, write| {
             matches!(write.place, Place::Key { .. })
                 && facts.plan.steps().any(|step| matches!(step, Step::RaiseStoreLimit(_)))
+        }),
+    },
+    Switch {
+        name: "N22",
+        fault: "The first broadcasts of a process cause no `Missed` if they are not retained, and a later one arrives at once.",
+        laws: &[Law::Accounted],
+        trigger: Trigger::Message(|facts, inbox, message| {
+            let first = inbox.items.iter().find_map(|(at, item)| match item {
+                Item::Message(read, Some(_)) if facts.history.messages[*read].process == message.process => {
+                    Some((at, facts.history.messages[*read].began))
+                }
+                _ => None,
+            });
+            message.is_broadcast()
+                && !facts.is_retained(message)
+                && first.is_some_and(|(at, began)| message.began <= began && at - began < 1.0)
+        }),
+    },
+    Switch {
+        name: "N23",
+        fault: "`stores_ready` lacks the values of departed members if it fetches from a new member that is still receiving them.",
+        laws: &[Law::Ready],
+        trigger: Trigger::Reading(|facts, reading| {
+            let is_receiving = |write: &Write| {
+                let mut others = write.seen.iter().filter(|(other, _)| **other != reading.process);
+                write.bytes > 100_000 && others.any(|(_, at)| (reading.began..reading.at + 1.0).contains(at))
+            };
+            reading.values.is_ok() && facts.history.writes.iter().any(is_receiving)
+        }),
+    },
+    Switch {
+        name: "N24",
+        fault: "A new member gets key-values seconds late if it first asks a member whose crash is not detected yet.",
+        laws: &[Law::Current],
+        trigger: Trigger::Write(|facts, write| {
+            let mut crashed =
+                facts.history.processes.iter().filter(|it| it.has_crashed && it.store_opened.is_some());
+            let mut later =
+                facts.history.writes.iter().filter(|it| it.place == write.place && it.at >= write.at);
+            let has_arrived =
+                later.any(|it| it.seen.len() > 1 && it.seen.values().all(|at| at - write.at < 10.0));
+            has_arrived && crashed.any(|it| it.ended.is_some_and(|end| (end..end + 10.0).contains(&write.at)))
+        }),
+    },
+    Switch {
+        name: "N25",
+        fault: "A flush just after a restart fails for a receiver that leaves meanwhile.",
+        laws: &[Law::Flushed],
+        trigger: Trigger::Flush(|facts, flush| {
+            let (processes, sender) = (&facts.history.processes, facts.process(flush.process));
+            let has_restarted = processes[..flush.process].iter().any(|it| it.name == sender.name);
+            let Some((end, Err(error))) = &flush.result else { return false };
+            let mut receivers = processes.iter().filter(|it| error.starts_with(&format!("{:?}", it.name)));
+            has_restarted
+                && flush.began < sender.started + facts.settle
+                && receivers.any(|it| it.ending.is_some_and(|at| (sender.started..*end).contains(&at)))
         }),
     },
 ];

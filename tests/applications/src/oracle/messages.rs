@@ -156,7 +156,12 @@ impl Reading<'_> {
         let mut owed: Vec<usize> = sent.iter().copied().filter(|&number| self.is_owed(number)).collect();
         if self.inbox.subscription().is_some_and(|step| step.coalesce) {
             // Manual: "a message takes the place of an unread one from the same sender and topic"
-            let last: BTreeMap<&str, usize> = sent.iter().map(|&it| (&*self.message(it).topic, it)).collect();
+            // A task that has waited can send after one that began later.
+            let accepted = |number: &usize| self.message(*number).accepted().unwrap_or(f64::INFINITY);
+            let mut by_time = sent.clone();
+            by_time.sort_by(|one, other| accepted(one).total_cmp(&accepted(other)));
+            let last: BTreeMap<&str, usize> =
+                by_time.iter().map(|&it| (&*self.message(it).topic, it)).collect();
             owed.retain(|&number| last[&*self.message(number).topic] == number);
         }
         if !owed.is_empty() {
@@ -268,7 +273,8 @@ impl Reading<'_> {
             // Manual: "Broadcasts and calls are not ordered relative to `tell` and `publish`."
             // Manual: "`publish` and a `tell` to selected members can overtake each other on one topic, with `coalesce` or over 64
             // subscribers."
-            let is_selected = (coalesces || facts.has_forwarders())
+            let is_relayed = facts.is_blocked(message.process, self.inbox.process);
+            let is_selected = (coalesces || facts.has_forwarders() || is_relayed)
                 && matches!(&message.how, Some(How::Tell(to)) if *to != Some(To::All));
             // Manual: "A forwarded message can also be overtaken by a `tell` to one member, or overtake it."
             let route = (is_selected, self.is_forwarded(message));
@@ -607,9 +613,7 @@ impl Reading<'_> {
                 message.process != self.inbox.process
                     && facts.member(facts.name(message.process)).newer_types == own_types
             });
-        // The queues of several senders can arrive before the reader runs.
-        let senders: BTreeSet<usize> = messages.clone().map(|message| message.process).collect();
-        if is_idle && !self.is_skipped() && senders.len() <= 2 {
+        if is_idle && !self.is_skipped() && !self.has_filled_at_once() {
             return true;
         }
         // Manual: "10 000 messages or 4 MiB"
@@ -620,5 +624,16 @@ impl Reading<'_> {
         let max_bytes = if options.max_bytes == 0 { INBOX } else { f64::from(options.max_bytes) };
         sizes.len() <= max_messages
             && sizes.iter().sum::<f64>() <= if self.is_skipped() { max_bytes.min(WINDOW) } else { max_bytes }
+    }
+
+    /// Returns whether a whole inbox has arrived before its reader ran, as a full send queue can.
+    fn has_filled_at_once(&self) -> bool {
+        let size = |(_, item): &(f64, Item)| match item {
+            Item::Message(number, _) => f64::from(self.message(*number).bytes) + OVERHEAD,
+            _ => 0.0,
+        };
+        let largest = self.inbox.items.iter().map(size).fold(0.0, f64::max);
+        let mut turns = self.inbox.items.chunk_by(|one, next| one.0.total_cmp(&next.0).is_eq());
+        turns.any(|items| items.iter().map(size).sum::<f64>() + largest > INBOX)
     }
 }
