@@ -58,6 +58,13 @@ fn counter(facts: &Facts<'_>, process: usize, name: &str) -> Option<u64> {
     facts.process(process).last_view.as_ref().map(|view| view.counters[name])
 }
 
+/// Returns whether the sender cannot dial several possible relays, and the reader was told of a loss.
+fn has_waited_for_relays(facts: &Facts<'_>, inbox: &Inbox, message: &Message) -> bool {
+    let others = (0..facts.history.processes.len()).filter(|&other| other != inbox.process);
+    others.filter(|&relay| facts.is_blocked(message.process, relay)).count() > 1
+        && inbox.items.iter().any(|(_, item)| matches!(item, Item::Missed { .. }))
+}
+
 /// The first switch that explains a violation counts, so the narrower ones come first.
 pub const SWITCHES: &[Switch] = &[
     Switch {
@@ -162,17 +169,19 @@ pub const SWITCHES: &[Switch] = &[
     },
     Switch {
         name: "N21",
-        fault: "A sender changes its relay, and overtakes the messages that a relay without a connection still passes on.",
+        fault: "A sender changes its relay, and overtakes the messages that wait for a dial or for a slow link.",
         laws: &[Law::Lossless, Law::Counted],
         trigger: Trigger::Message(|facts, inbox, message| {
             let history = facts.history;
             let mut others = (0..history.processes.len()).filter(|&other| other != message.process);
-            let has_blocked_relay = others.any(|relay| facts.is_blocked(relay, inbox.process));
+            let is_slow =
+                facts.plan.kb_per_second > 0 || others.any(|relay| facts.is_blocked(relay, inbox.process));
             // A failed call chooses another relay, and so does a repetition of the last sequence numbers, seconds later.
             let has_called = history.calls.iter().any(|call| call.process == message.process);
             let first = history.messages.iter().find(|it| it.process == message.process).unwrap_or(message);
             let is_late = message.accepted().is_some_and(|at| at > first.began + 5.0);
-            facts.is_blocked(message.process, inbox.process) && has_blocked_relay && (has_called || is_late)
+            facts.is_blocked(message.process, inbox.process)
+                && (is_slow && (has_called || is_late) || has_waited_for_relays(facts, inbox, message))
         }),
     },
     Switch {
@@ -196,13 +205,20 @@ pub const SWITCHES: &[Switch] = &[
     },
     Switch {
         name: "N19",
-        fault: "A message that exceeds the queue of its relay causes no `Missed` if its sender leaves right afterwards.",
+        fault: "A message that exceeds the queue of its relay, or cannot reach it, causes no `Missed` if its sender leaves right afterwards.",
         laws: &[Law::Accounted],
         trigger: Trigger::Message(|facts, inbox, message| {
-            let mut processes = 0..facts.history.processes.len();
+            let mut relays = (0..facts.history.processes.len()).filter(|&relay| relay != inbox.process);
+            let mut leaves =
+                facts.history.flushes.iter().filter(|it| it.is_leave && it.process == message.process);
+            let has_failed = leaves.any(|leave| matches!(leave.result, Some((_, Err(_)))));
+            let loses = |relay| {
+                counter(facts, relay, "queues_full") > Some(0)
+                    || has_failed && facts.is_blocked(message.process, relay)
+            };
             facts.is_blocked(message.process, inbox.process)
                 && !facts.stays(message.process)
-                && processes.any(|relay| counter(facts, relay, "queues_full") > Some(0))
+                && relays.any(loses)
         }),
     },
     Switch {

@@ -162,7 +162,14 @@ impl Reading<'_> {
             by_time.sort_by(|one, other| accepted(one).total_cmp(&accepted(other)));
             let last: BTreeMap<&str, usize> =
                 by_time.iter().map(|&it| (&*self.message(it).topic, it)).collect();
-            owed.retain(|&number| last[&*self.message(number).topic] == number);
+            // Manual: "An older value can then be read last, so send each topic in one way."
+            let is_selected = |it: &Message| matches!(&it.how, Some(How::Tell(to)) if *to != Some(To::All));
+            owed.retain(|&number| {
+                let message = self.message(number);
+                let mut others =
+                    sent.iter().map(|&it| self.message(it)).filter(|it| it.topic == message.topic);
+                last[&*message.topic] == number && others.all(|it| is_selected(it) == is_selected(message))
+            });
         }
         if !owed.is_empty() {
             let lost: Vec<usize> = owed.iter().copied().filter(|it| !delivered.contains(it)).collect();
