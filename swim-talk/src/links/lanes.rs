@@ -19,6 +19,8 @@ use crate::topic::TopicKey;
 /// Number of bytes of each budget that a lane accepts whatever all lanes together hold, so that slow members do not cut off
 /// the others. The longest broadcast fits.
 const LANE_BYTES_MIN: usize = 128 << 10;
+/// More than the bytes that the first and last sequence numbers of a message count in a queue.
+const NUMBERS_BYTES_MAX: usize = 1 << 10;
 /// Maximum number of bytes of long messages of a budget on one lane, unless there is only one. They do not count for the other
 /// limits, so that they neither wait for short messages nor displace them.
 const LONG_BYTES_MAX: usize = 128 << 20;
@@ -132,9 +134,19 @@ impl Lanes {
             Some(own)
         } else if own == Budget::Protocol && self.fits(lane, Budget::Messages, payload.topic, size) {
             Some(Budget::Messages)
+        } else if self.follows_its_numbers(lane, own, payload) {
+            Some(own)
         } else {
             None
         }
+    }
+
+    /// Returns whether a relayed message is longer than a whole queue, and so little is ahead of it that this can be its own
+    /// sequence numbers. Its sender's empty queue has accepted it, and cannot know that this one waits for a dial.
+    fn follows_its_numbers(&self, lane: Option<&LaneState>, budget: Budget, payload: &Payload) -> bool {
+        payload.cargo == Cargo::Foreign
+            && (budget.lane_max()..=self.room(budget)).contains(&payload.size())
+            && lane.is_some_and(|lane| lane.queue.usage()[budget] <= NUMBERS_BYTES_MAX)
     }
 
     /// Returns whether a message fits a budget. `lane` is `None` if that is not in use yet.
