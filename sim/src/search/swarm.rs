@@ -225,7 +225,7 @@ fn chaos(seed: u64, count: u32, rng: &mut Rng, switches: &[&str]) -> String {
     let chaos_ms = draw_chaos_ms(rng, count);
     let mut draws = FaultDraws::new(rng, count, latecomers);
     (draws.core, draws.suites, draws.forgets_soon) = (core.clone(), suites, forgets_soon);
-    (draws.has_middleboxes, draws.proxied) = (has_middleboxes, proxied);
+    (draws.has_middleboxes, draws.proxied, draws.gets_key) = (has_middleboxes, proxied, gets_key);
     let jobs = &mut Rng::new(Seed::from(seed).child(JOBS_CHILD));
     if gets_key {
         introduce_key(&mut draws, first_key, chaos_ms);

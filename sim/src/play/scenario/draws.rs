@@ -50,6 +50,8 @@ pub(crate) struct FaultDraws<'a> {
     pub(crate) forgets_soon: bool,
     /// Whether members write to state channels.
     pub(crate) has_channels: bool,
+    /// Whether nodes still send or accept plain frames, which ends after 30 days of their clocks.
+    pub(crate) gets_key: bool,
     /// Whether firewalls or proxies keep track of connections.
     pub(crate) has_middleboxes: bool,
     /// Nodes behind a proxy.
@@ -92,6 +94,7 @@ impl<'a> FaultDraws<'a> {
             core: Vec::new(),
             forgets_soon: false,
             has_channels: false,
+            gets_key: false,
             has_middleboxes: false,
             proxied: Vec::new(),
             down: (nodes - latecomers..nodes).map(NodeId).collect(),

@@ -156,7 +156,7 @@ pub(super) const DRAWS: &[DrawnFault] = &[
             }
             kind => {
                 // Mostly up to an hour, sometimes up to ten years.
-                let most = if kind == 9 { 315_360_000_000 } else { 3_600_000 };
+                let most = if kind == 9 && !it.gets_key { 315_360_000_000 } else { 3_600_000 };
                 let direction = if it.rng.chance(0.5) { "forward" } else { "back" };
                 format!("{direction} {}", Time(it.rng.number(1..=most)))
             }
