@@ -719,7 +719,7 @@ fn sync_reports_no_leave_of_a_member_that_a_restarted_seed_has_not_met_yet() {
 #[test]
 fn info_counts_the_failures_from_before_the_start_of_its_node() {
     let [mut alice, bob] = Swim::cluster([("alice", "--plain"), ("bob", "--plain")]);
-    alice.wait_for_watches(1);
+    alice.wait_for_watches(2);
     bob.crash();
     alice.wait_for_member("failed", "bob");
     let [carol] = Swim::cluster([("carol", &format!("--plain --join {}", alice.addr()))]);
