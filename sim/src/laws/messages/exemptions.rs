@@ -290,7 +290,7 @@ exemptions! {
         cause: "The sender has had a relay to the receiver.",
         end: "It covers only what was sent before it gave up that relay.",
         reason: "A direct message does not wait for the relayed ones before it.",
-        manual: "known-issues.md", "When a sender switches from a relay back to a direct connection, a direct message can overtake relayed ones.",
+        manual: "known-issues.md", "When a sender changes its relay, or connects directly again, it can overtake relayed messages.",
     }
     LostForward = "lost-forward" {
         cause: "The sender has left after a fault that may have lost a message at its forwarder.",
