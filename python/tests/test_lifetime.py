@@ -253,7 +253,18 @@ async def test_a_member_leaves_at_exit_after_its_last_message(member, key, run_p
 
 
 async def test_a_flush_that_has_reported_a_loss_does_not_replace_the_one_at_exit(member, key, run_python):
-    program = f"{EXITS_AT_ONCE}\nimport asyncio, swim, sys\n{MAIN} bob.tell('data', 1, to='nobody')\n"
+    # The message is only accepted before the join, which another thread may complete first.
+    program = f"""{EXITS_AT_ONCE}
+import asyncio, swim, sys
+async def main():
+    global bob
+    for _ in range(20):
+        bob = await swim.{START}
+        try:
+            return bob.tell('data', 1, to='nobody')
+        except swim.Unanswered:
+            await bob.leave()
+"""
     program += f"asyncio.run(main())\n{SEND.replace('100_000', '2_000_000')}"
     async with member("alice") as alice:
         inbox = alice.subscribe("data")
