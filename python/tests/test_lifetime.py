@@ -162,6 +162,9 @@ async def start(leave_within):
         "tests", "bob", key=sys.argv[1], bind="127.0.0.1:0", join=sys.argv[2], preset="wan", leave_within=leave_within
     )
     await bob.reading("data", timeout=100)
+    # Gossip can bring the subscription before the join is complete. A message waits for that.
+    bob.tell("data", 0, to="alice")
+    await bob.flush(timeout=100)
     os.kill(int(sys.argv[3]), signal.SIGSTOP)
     await asyncio.sleep(0.1)
     bob.tell("data", 1, to="alice")
