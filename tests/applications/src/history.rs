@@ -242,6 +242,19 @@ impl History {
         let messages = self.messages.iter().map(|message| message.bytes);
         messages.chain(self.writes.iter().map(|write| write.bytes)).map(f64::from).sum()
     }
+
+    /// Returns the length of all broadcasts.
+    #[must_use]
+    pub fn bytes_broadcast(&self) -> f64 {
+        self.messages.iter().filter(|it| it.is_broadcast()).map(|it| f64::from(it.bytes)).sum()
+    }
+
+    /// Returns whether a leave of this process has returned an error.
+    #[must_use]
+    pub fn has_failed_leave(&self, process: usize) -> bool {
+        let mut leaves = self.flushes.iter().filter(|it| it.is_leave && it.process == process);
+        leaves.any(|leave| matches!(leave.result, Some((_, Err(_)))))
+    }
 }
 
 impl Inbox {
@@ -283,6 +296,12 @@ impl Message {
     #[must_use]
     pub fn is_broadcast(&self) -> bool {
         self.how == Some(plan::How::Broadcast)
+    }
+
+    /// Returns whether it is a `tell` to selected members.
+    #[must_use]
+    pub fn is_selected(&self) -> bool {
+        matches!(&self.how, Some(plan::How::Tell(to)) if *to != Some(plan::To::All))
     }
 }
 

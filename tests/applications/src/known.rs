@@ -72,14 +72,12 @@ pub const SWITCHES: &[Switch] = &[
         fault: "If a leave times out, broadcasts and messages from before the join that have reached no member are not reported as missed.",
         laws: &[Law::Accounted],
         trigger: Trigger::Message(|facts, _, message| {
-            let mut leaves =
-                facts.history.flushes.iter().filter(|it| it.is_leave && it.process == message.process);
             // The end of `main` has no result, but its leave gives up after 4 s at the earliest.
             let sender = facts.process(message.process);
             let is_slow =
                 sender.ending.zip(sender.ended).is_some_and(|(ending, ended)| ended - ending >= 4.0);
             (message.is_broadcast() || message.is_joining)
-                && (is_slow || leaves.any(|leave| matches!(leave.result, Some((_, Err(_))))))
+                && (is_slow || facts.history.has_failed_leave(message.process))
         }),
     },
     Switch {
@@ -91,9 +89,8 @@ pub const SWITCHES: &[Switch] = &[
             let is_live =
                 inbox.opened < first.began.max(second.began) + facts.settle || first.known.is_empty();
             // A replay of megabytes takes several fetches.
-            let broadcasts = facts.history.messages.iter().filter(|it| it.is_broadcast());
-            let is_long_replay = inbox.subscription().is_some_and(|step| step.replay)
-                && broadcasts.map(|it| f64::from(it.bytes)).sum::<f64>() > 2e6;
+            let is_long_replay =
+                inbox.subscription().is_some_and(|step| step.replay) && facts.history.bytes_broadcast() > 2e6;
             first.is_broadcast() && first.process != second.process && (is_live || is_long_replay)
         }),
     },
@@ -209,9 +206,7 @@ pub const SWITCHES: &[Switch] = &[
         laws: &[Law::Accounted],
         trigger: Trigger::Message(|facts, inbox, message| {
             let mut relays = (0..facts.history.processes.len()).filter(|&relay| relay != inbox.process);
-            let mut leaves =
-                facts.history.flushes.iter().filter(|it| it.is_leave && it.process == message.process);
-            let has_failed = leaves.any(|leave| matches!(leave.result, Some((_, Err(_)))));
+            let has_failed = facts.history.has_failed_leave(message.process);
             let loses = |relay| {
                 counter(facts, relay, "queues_full") > Some(0)
                     || has_failed && facts.is_blocked(message.process, relay)

@@ -66,7 +66,7 @@ pub(super) fn reach(arrivals: &mut Arrivals, step: &MessageStep<'_>) -> Result<(
     } else {
         step.fault(Parties::Path { from: from.member, to: by.member }, start)
     };
-    // A new process fetches earlier writes.
+    // "A departed member's key-values stay readable, also for new members", so a new process fetches earlier writes.
     let time = step.now.since(began.get(&by).map_or(start, |&began| began.max(start)));
     step.demand(time <= REACH, exemption, || {
         format!("receives {what} {number} of {from} after {time:?} without any fault")

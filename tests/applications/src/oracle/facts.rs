@@ -351,8 +351,7 @@ impl Facts<'_> {
         // Any member may fetch key-values and broadcasts from any other, at any time.
         let keys =
             history.writes.iter().filter(|write| matches!(write.place, Place::Key { .. })).map(|it| it.bytes);
-        let broadcasts = history.messages.iter().filter(|it| it.is_broadcast()).map(|it| it.bytes);
-        let fetched: f64 = keys.chain(broadcasts).map(f64::from).sum();
+        let fetched = keys.map(f64::from).sum::<f64>() + history.bytes_broadcast();
 
         let mut backlogs = BTreeMap::from([(Sent::Fetched, fetched)]);
         // Manual: "A relay or forwarder drops what exceeds its own send queue"

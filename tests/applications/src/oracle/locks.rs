@@ -111,9 +111,8 @@ pub(super) fn judge(facts: &Facts<'_>, verdict: &mut Verdict) {
         }
         if result.is_ok() || others.is_empty() {
             let idle = end - free;
-            // Broadcasts share the connection of the lock's messages.
-            let broadcasts = facts.history.messages.iter().filter(|it| it.is_broadcast());
-            let queued = facts.transfer_time(broadcasts.map(|it| f64::from(it.bytes)).sum());
+            // Manual: "Queued broadcasts can delay it."
+            let queued = facts.transfer_time(facts.history.bytes_broadcast());
             verdict.demand(Law::Granted, idle <= facts.settle + queued, || {
                 violation(number, format!("has waited {idle:.3} s for a free lock"))
             });

@@ -156,19 +156,18 @@ impl Reading<'_> {
         let mut owed: Vec<usize> = sent.iter().copied().filter(|&number| self.is_owed(number)).collect();
         if self.inbox.subscription().is_some_and(|step| step.coalesce) {
             // Manual: "a message takes the place of an unread one from the same sender and topic"
-            // A task that has waited can send after one that began later.
+            // Manual: "`publish` then waits", so a task can send after one that began later.
             let accepted = |number: &usize| self.message(*number).accepted().unwrap_or(f64::INFINITY);
             let mut by_time = sent.clone();
             by_time.sort_by(|one, other| accepted(one).total_cmp(&accepted(other)));
             let last: BTreeMap<&str, usize> =
                 by_time.iter().map(|&it| (&*self.message(it).topic, it)).collect();
             // Manual: "An older value can then be read last, so send each topic in one way."
-            let is_selected = |it: &Message| matches!(&it.how, Some(How::Tell(to)) if *to != Some(To::All));
             owed.retain(|&number| {
                 let message = self.message(number);
                 let mut others =
                     sent.iter().map(|&it| self.message(it)).filter(|it| it.topic == message.topic);
-                last[&*message.topic] == number && others.all(|it| is_selected(it) == is_selected(message))
+                last[&*message.topic] == number && others.all(|it| it.is_selected() == message.is_selected())
             });
         }
         if !owed.is_empty() {
@@ -281,8 +280,7 @@ impl Reading<'_> {
             // Manual: "`publish` and a `tell` to selected members can overtake each other on one topic, with `coalesce` or over 64
             // subscribers."
             let is_relayed = facts.is_blocked(message.process, self.inbox.process);
-            let is_selected = (coalesces || facts.has_forwarders() || is_relayed)
-                && matches!(&message.how, Some(How::Tell(to)) if *to != Some(To::All));
+            let is_selected = (coalesces || facts.has_forwarders() || is_relayed) && message.is_selected();
             // Manual: "A forwarded message can also be overtaken by a `tell` to one member, or overtake it."
             let route = (is_selected, self.is_forwarded(message));
             let series = (message.is_broadcast(), route, is_by_topic.then_some(&message.topic));
@@ -620,6 +618,7 @@ impl Reading<'_> {
                 message.process != self.inbox.process
                     && facts.member(facts.name(message.process)).newer_types == own_types
             });
+        // Manual: "A full inbox drops its oldest messages."
         if is_idle && !self.is_skipped() && !self.has_filled_at_once() {
             return true;
         }
