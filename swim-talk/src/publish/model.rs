@@ -174,7 +174,7 @@ impl Peers for View {
         None
     }
 
-    fn relayed_since(&self, _: MemberId) -> Option<Instant> {
+    fn relay_chosen_at(&self, _: MemberId) -> Option<Instant> {
         None
     }
 }

@@ -41,7 +41,7 @@ pub(crate) trait Peers {
     /// Returns the time of the last sign that the messages up to a ticket get through; `None` if none is in flight.
     fn last_progress_of(&self, member: MemberId, last: Ticket) -> Option<Instant>;
     /// Returns the time at which the relay to a member was chosen; `None` if it has none.
-    fn relayed_since(&self, member: MemberId) -> Option<Instant>;
+    fn relay_chosen_at(&self, member: MemberId) -> Option<Instant>;
 }
 
 impl Peers for Context {
@@ -61,7 +61,7 @@ impl Peers for Context {
         self.links.last_progress_of(member, last)
     }
 
-    fn relayed_since(&self, member: MemberId) -> Option<Instant> {
+    fn relay_chosen_at(&self, member: MemberId) -> Option<Instant> {
         self.relay_chosen_at(member)
     }
 }
@@ -158,7 +158,7 @@ impl Wait {
                 // A relay that was chosen after the subscriber was skipped does not stall the sender again.
                 let is_new = |since| since + RELAY_SEARCH > *progress && since < *progress + SKIP_AFTER;
                 // Only once, because a sender keeps changing its relay while a subscriber is silent.
-                if !*is_prolonged && peers.relayed_since(member).is_some_and(is_new) {
+                if !*is_prolonged && peers.relay_chosen_at(member).is_some_and(is_new) {
                     (*progress, *is_prolonged) = (*progress + RELAY_SEARCH, true);
                 }
             }
