@@ -141,11 +141,13 @@ impl Lanes {
         }
     }
 
-    /// Returns whether a relayed message is longer than a whole queue, and so little is ahead of it that this can be its own
+    /// Returns whether a relayed message needs a whole queue, and so little is ahead of it that this can be its own
     /// sequence numbers. Its sender's empty queue has accepted it, and cannot know that this one waits for a dial.
     fn follows_its_numbers(&self, lane: Option<&LaneState>, budget: Budget, payload: &Payload) -> bool {
+        // Long messages have a limit of their own, and hardly count in the usage.
         payload.cargo == Cargo::Foreign
-            && (budget.lane_max()..=self.room(budget)).contains(&payload.size())
+            && !self.is_long(payload.size())
+            && (budget.lane_max() - NUMBERS_BYTES_MAX..=self.room(budget)).contains(&payload.size())
             && lane.is_some_and(|lane| lane.queue.usage()[budget] <= NUMBERS_BYTES_MAX)
     }
 
@@ -339,5 +341,29 @@ impl Lanes {
 
     pub(super) fn members(&self) -> impl Iterator<Item = MemberId> {
         self.all.keys().map(|&(member, _)| member)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use alloc::vec;
+
+    use super::*;
+    use crate::TopicId;
+    use crate::header::{Header, Ids, SeqNo};
+
+    const TOPIC: TopicId = TopicId::new("test/lanes", "raw");
+
+    #[test]
+    fn a_relay_queues_no_more_long_messages_than_their_limit() {
+        let member = MemberId::from_bytes([1; 8]);
+        let number = SeqNo::new(Epoch::new(1).unwrap(), 1);
+        let header = Header::Tell { topic: TOPIC.raw(), number, ids: Ids::default() };
+        let message = Payload::new(header, vec![0; 16_000_000].into());
+        let payload = Payload::forward(member, 1, &[member], message.encode()).into_foreign();
+        let mut lanes = Lanes { has_long_messages: true, ..Lanes::default() };
+        let queued =
+            (0..20).filter(|_| lanes.push(Instant::ZERO, (member, Lane::Bulk), payload.clone()).is_ok());
+        assert_eq!(queued.count(), LONG_BYTES_MAX / 16_000_000);
     }
 }

@@ -48,16 +48,18 @@ fn a_call_that_finds_a_relay_lets_no_message_overtake_the_queued_ones() {
 
 /// The relay still dials the receiver when the first sequence number and the message arrive.
 #[test]
-fn a_message_that_is_longer_than_a_send_queue_crosses_a_relay() {
-    let (mut cluster, nodes, _) = cluster(1, 3);
-    subscribe(&mut cluster, &nodes[1..2], WhenFull::Wait);
-    block(&mut cluster, &nodes[..1], &nodes[1..2]);
-    cluster.network.set_link(nodes[2], nodes[1], Link { latency: ms(200)..=ms(200), loss: 0.0 });
-    cluster.ask(nodes[0], Dest::One(id(1)), ECHO, "call", CallOptions::new());
-    run(&mut cluster, ms(1_000));
-    cluster.tell(nodes[0], Dest::All, TOPIC, vec![0; 5_000_000].into()).unwrap();
-    run(&mut cluster, ms(30_000));
-    assert_eq!(account(cluster.app(nodes[1])), (1, 0));
+fn a_message_that_fills_a_send_queue_crosses_a_relay() {
+    for len in [(4 << 20) - 250, (4 << 20) - 150, 5_000_000] {
+        let (mut cluster, nodes, _) = cluster(1, 3);
+        subscribe(&mut cluster, &nodes[1..2], WhenFull::Wait);
+        block(&mut cluster, &nodes[..1], &nodes[1..2]);
+        cluster.network.set_link(nodes[2], nodes[1], Link { latency: ms(200)..=ms(200), loss: 0.0 });
+        cluster.ask(nodes[0], Dest::One(id(1)), ECHO, "call", CallOptions::new());
+        run(&mut cluster, ms(1_000));
+        cluster.tell(nodes[0], Dest::All, TOPIC, vec![0; len].into()).unwrap();
+        run(&mut cluster, ms(30_000));
+        assert_eq!(account(cluster.app(nodes[1])), (1, 0), "{len} bytes");
+    }
 }
 
 /// Over two relays, later messages would overtake earlier ones.
