@@ -39,6 +39,8 @@ pub(crate) struct InboxQueue {
     last_start: Instant,
     /// Of the requests that can be returned.
     pub(crate) recent_jobs: RecentJobs,
+    /// Time until which waiting callers go before told jobs. The line of a single caller ends too often to keep it.
+    pub(crate) no_jobs_until: Instant,
     /// Time at which the senders with unread messages last heard that the inbox is being read.
     pub(super) last_periodic_reads: Instant,
     /// Set at first, and after the program has found the inbox empty: the next item must wake it.
@@ -55,6 +57,7 @@ budgets!(InboxQueue {
         names,
         last_start,
         recent_jobs,
+        no_jobs_until,
         last_periodic_reads,
         is_awaited,
         has_ignored_published
@@ -76,6 +79,7 @@ impl InboxQueue {
             kept: 0,
             last_start: Instant::ZERO,
             recent_jobs: RecentJobs::default(),
+            no_jobs_until: Instant::ZERO,
             last_periodic_reads: Instant::ZERO,
             is_awaited: true,
             has_ignored_published: false,

@@ -45,8 +45,6 @@ budgets!(Callers { returns: [lines, next_check], stays: [] });
 struct Line {
     waiting: VecDeque<Waiting>,
     offers: Vec<Offer>,
-    /// Time until which told jobs get no turn.
-    turn_until: Instant,
 }
 
 /// A member that calls on a topic.
@@ -261,12 +259,12 @@ impl Responder {
     /// Passes the slot of a request that has ended on to the caller that has waited longest.
     pub(super) fn pass_slot_on(&mut self, cx: &mut Context, ended: &OpenRequest) {
         let inbox = ended.inbox;
-        let Some(line) = self.callers.lines.get_mut(&inbox) else { return };
+        let Some(line) = self.callers.lines.get(&inbox) else { return };
         let Some(queue) = cx.inboxes.get_mut(inbox) else { return };
         if ended.call.is_none() {
             // A told job gets its deadline when it starts.
             let taken = TIMEOUT_MAX.saturating_sub(ended.deadline.since(cx.now));
-            line.turn_until = line.turn_until.max(cx.now + taken * 2);
+            queue.no_jobs_until = queue.no_jobs_until.max(cx.now + taken * 2);
         }
         let Some(at) = line.next(cx.now, queue) else { return };
         let first = line.waiting[at];
@@ -277,7 +275,7 @@ impl Responder {
             None => id < first.since && ended.late.is_some(),
         });
         // An offered request goes to the front of the queue, so a told job would never start while callers wait.
-        let is_turn_of_job = ended.late.is_some() && queue.count_jobs() > 0 && line.turn_until <= cx.now;
+        let is_turn_of_job = ended.late.is_some() && queue.count_jobs() > 0 && queue.no_jobs_until <= cx.now;
         if is_behind || is_turn_of_job {
             return;
         }
