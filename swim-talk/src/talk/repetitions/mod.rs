@@ -45,6 +45,8 @@ fn repeat(operation: fn(&mut World, End), rest: Duration) {
             world.recover();
             if repetition == 2 {
                 second = time(&mut world, operation);
+                // The next leave would prolong the second for which its calls wait for a handler.
+                world.run(Duration::from_secs(2));
             }
         }
         let last = time(&mut world, operation);

@@ -23,6 +23,12 @@ fn timeout(end: End) -> Duration {
     if end == End::Timeout { Duration::from_secs(1) } else { Duration::from_secs(3_000) }
 }
 
+/// For a call whose topic the next process of its member does not serve. After a leave, it would wait until its deadline.
+fn without_next_handler(end: End) -> CallOptions {
+    let options = CallOptions::new().timeout(timeout(end));
+    if end == End::Leave(PEER) { options.wait_for_handler(Duration::from_secs(30)) } else { options }
+}
+
 fn take_requests(world: &mut World, inbox: InboxId) -> Vec<RequestId> {
     let request = |delivery| match delivery {
         Delivery::Message(message) => message.request().map(|request| request.id()),
@@ -121,7 +127,8 @@ pub(super) fn calls(world: &mut World, end: End) {
     // Neither of these is read.
     let withdrawn = ask(world, Dest::One(id(PEER)), SERVICE, 10, traced);
     world.with(ACTOR, |talk, now| talk.cancel(now, withdrawn));
-    let detached = ask(world, Dest::One(id(PEER)), TopicId::new("unserved", "raw"), 10, options);
+    let unserved = TopicId::new("unserved", "raw");
+    let detached = ask(world, Dest::One(id(PEER)), unserved, 10, without_next_handler(end));
     world.with(ACTOR, |talk, _| talk.detach(detached));
     let requests = await_requests(world, world.service, 8);
     end_calls(world, end, calls, &requests, &RawResponse::Last(bytes(10)));
@@ -307,7 +314,7 @@ pub(super) fn inboxes(world: &mut World, end: End) {
     let inboxes = world.with(PEER, |talk, now| [subscribe(talk, now, news), serve(talk, now, service)]);
     world.until(|world| world.with(ACTOR, |talk, now| !talk.serving(now, service).is_empty()));
     world.with(ACTOR, |talk, now| talk.publish(now, news, "", bytes(10)).unwrap());
-    let options = CallOptions::new().timeout(timeout(end));
+    let options = without_next_handler(end);
     let calls = (0..10).map(|_| (ask(world, Dest::One(id(PEER)), service, 10, options), false)).collect();
     let requests = await_requests(world, inboxes[1], 8);
     let close = |world: &mut World| {
