@@ -39,6 +39,8 @@ pub struct Process {
     /// Numbers of the steps that it has finished, and that it is taking.
     pub steps: usize,
     pub busy: usize,
+    /// The time at which its first `joined` has returned.
+    pub joined: Option<f64>,
     pub store_opened: Option<f64>,
     /// The members that it has declared dead, except after their exit.
     pub declared_dead: BTreeSet<String>,

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use applications::history::{Claim, Flush, History, Inbox, Item, Job, Place, Reply};
+use applications::history::{Call, Claim, Flush, Handler, History, Inbox, Item, Job, Place, Reply};
 use applications::oracle::Facts;
 use applications::plan::{Fault, To};
 use applications::{Outcome, Plan};
@@ -10,10 +10,46 @@ use applications::{Outcome, Plan};
 use crate::seen::{Figure, Measure, Run, Seen};
 
 pub fn measure(plan: &Plan, history: &History) -> Run {
+    let facts = Facts::new(plan, history);
+    let arrivals = arrivals(history);
     let mut seen = Seen::default();
-    measure_messages(plan, history, &mut seen);
-    measure_calls(history, &mut seen);
+    measure_messages(plan, history, &arrivals, &mut seen);
+    measure_calls(&facts, &mut seen);
     measure_state(history, &mut seen);
+    measure_locks(history, &mut seen);
+    measure_flushes(plan, history, &arrivals, &mut seen);
+    let mut run = seen.into_run(history.trace_hash);
+    // These applications are short, so most of their times include the first use of a connection.
+    run.handshake = 3.0 * facts.round_trip;
+    run.delivered_bytes = arrivals.keys().map(|&(it, _)| f64::from(history.messages[it].bytes)).sum();
+    run.last_send = history.messages.last().map_or(0.0, |it| it.began);
+    if plan.seeds.len() > 1 {
+        run.join_waits = history.processes.iter().filter_map(|it| Some(it.joined? - it.started)).sum();
+    }
+    run.outcomes = history.to_string().lines().map(String::from).collect();
+    let broken = Outcome::judge(plan, history).violations.into_iter().map(|(it, _)| Measure::Broken(it.law));
+    for measure in broken.chain(wrong_results(history).map(Measure::Wrong)) {
+        run.figures.insert(measure, Figure { value: 1.0, of: 1 });
+    }
+    run
+}
+
+/// Returns the faults of 0.9.0 that change the rest of a run.
+fn wrong_results(history: &History) -> impl Iterator<Item = &'static str> {
+    let is_replaced = |handler: &Handler| {
+        let inbox = &history.inboxes[handler.inbox];
+        inbox.closed.is_some_and(|closed| closed < handler.began)
+    };
+    let is_displaced = |reply: &Reply| matches!(reply, Reply::Error { kind, text, .. } if kind == "Refused" && text.contains("send queue to this member is full"));
+    let mut replies = history.calls.iter().flat_map(|call| &call.replies);
+    let results = [
+        history.handlers.iter().any(is_replaced).then_some("a replaced handler has returned"),
+        replies.any(is_displaced).then_some("a response has not waited for room"),
+    ];
+    results.into_iter().flatten()
+}
+
+fn measure_locks(history: &History, seen: &mut Seen) {
     for claim in &history.claims {
         // A try has to fail once another member has its turn, which a release that starves waiters puts off.
         let is_turn_of = |other: &Claim| {
@@ -27,34 +63,49 @@ pub fn measure(plan: &Plan, history: &History) -> Run {
         }
         seen.expect("lock", 1);
         if let Some((at, result)) = &claim.result {
-            seen.end("lock", result.clone().map(|_| at - claim.began));
+            // Only the wait for a free lock: the rest depends on the order of the grants, which has its own law.
+            let releases = history.claims.iter().map(|it| it.held_until).filter(|until| until < at);
+            seen.end("lock", result.clone().map(|_| at - releases.fold(claim.began, f64::max)));
             seen.check("work under a lease", !claim.is_lost);
         }
     }
+}
+
+fn measure_flushes(plan: &Plan, history: &History, arrivals: &Arrivals<'_>, seen: &mut Seen) {
+    let has_firewall = plan.faults.iter().any(Fault::is_firewall);
+    let arrived: BTreeSet<usize> = arrivals.keys().map(|&(message, _)| message).collect();
     for flush in &history.flushes {
+        let sent = history.messages[..flush.messages].iter().enumerate();
+        let mut sent = sent.filter(|(_, it)| it.process == flush.process);
         // It has to fail if such a message has reached no member, which only the sender can see.
-        if history
-            .messages
-            .iter()
-            .any(|it| it.process == flush.process && it.is_joining && it.began + 30.0 < flush.began)
-        {
+        if sent.clone().any(|(_, it)| it.is_joining && it.began + 30.0 < flush.began) {
             continue;
         }
+        // A slow link may need longer than the timeout for what the flush used to skip.
+        let has_more_to_confirm = has_restarted_holder(history, flush) || has_removal(history, flush);
+        if has_more_to_confirm && plan.kb_per_second > 0 {
+            continue;
+        }
+        // Before 0.10, it concealed the loss of messages from the time of the join, and of those that found no relay.
+        let has_lost = sent.any(|(number, it)| {
+            let is_early = it.began < history.processes[it.process].started + 4.0;
+            it.accepted().is_some() && !arrived.contains(&number) && (is_early || has_firewall)
+        });
         let what = if flush.is_leave { "leave" } else { "flush" };
         seen.expect(what, 1);
-        if let Some((at, Ok(()))) = flush.result {
-            let is_timed = !has_restarted_holder(history, flush) && !has_relayed_backpressure(plan, history);
+        if let Some((at, Ok(()))) = flush.result
+            && !has_lost
+        {
+            let is_timed = !has_more_to_confirm && !has_relayed_backpressure(plan, history);
             seen.end(what, Ok(if is_timed { at - flush.began } else { 0.0 }));
         }
     }
-    let mut run = seen.into_run(history.trace_hash);
-    // These applications are short, so most of their times include the first use of a connection.
-    run.handshake = 3.0 * Facts::new(plan, history).round_trip;
-    run.outcomes = history.to_string().lines().map(String::from).collect();
-    for (violation, _) in Outcome::judge(plan, history).violations {
-        run.figures.insert(Measure::Broken(violation.law), Figure { value: 1.0, of: 1 });
-    }
-    run
+}
+
+/// Returns whether a member has removed a key before a flush. Before 0.10, a flush without remaining keys succeeded at once.
+fn has_removal(history: &History, flush: &Flush) -> bool {
+    let mut writes = history.writes[..flush.writes].iter().filter(|it| it.process == flush.process);
+    writes.any(|it| it.is_removal && matches!(it.place, Place::Key { .. }))
 }
 
 /// Returns whether a member with a store has restarted before a flush of key-values. Before 0.10, the flush succeeded without
@@ -75,12 +126,17 @@ fn has_relayed_backpressure(plan: &Plan, history: &History) -> bool {
     plan.faults.iter().any(Fault::is_firewall) && history.inboxes.iter().any(|it| it.options().waits())
 }
 
-/// Each message is an attempt for each member that ever has an inbox for its topic. One that coalesces reads fewer messages of a
-/// quicker sender, so only its laws count.
-fn measure_messages(plan: &Plan, history: &History, seen: &mut Seen) {
+/// The time at which each message has first reached each member.
+type Arrivals<'a> = BTreeMap<(usize, &'a str), f64>;
+
+/// An inbox that coalesces reads fewer messages of a quicker sender, so only its laws count.
+fn counts(inbox: &Inbox) -> bool {
+    !inbox.subscription().is_some_and(|step| step.coalesce)
+}
+
+fn arrivals(history: &History) -> Arrivals<'_> {
     let name = |inbox: usize| history.processes[history.inboxes[inbox].process].name.as_str();
     let mut arrivals = BTreeMap::new();
-    let counts = |inbox: &Inbox| !inbox.subscription().is_some_and(|step| step.coalesce);
     for (number, inbox) in history.inboxes.iter().enumerate().filter(|(_, inbox)| counts(inbox)) {
         for (at, item) in &inbox.items {
             if let Item::Message(message, _) = item {
@@ -93,13 +149,18 @@ fn measure_messages(plan: &Plan, history: &History, seen: &mut Seen) {
             arrivals.entry((message, name(handler.inbox))).or_insert(handler.began);
         }
     }
+    arrivals
+}
+
+/// Each message is an attempt for each member that has an inbox for its topic, then or later.
+fn measure_messages(plan: &Plan, history: &History, arrivals: &Arrivals<'_>, seen: &mut Seen) {
     let what =
         |message: usize| if history.messages[message].is_broadcast() { "broadcast" } else { "message" };
     for (number, message) in history.messages.iter().enumerate() {
-        let inboxes = (0..history.inboxes.len()).filter(|&it| {
-            counts(&history.inboxes[it]) && history.inboxes[it].options().covers(&message.topic)
-        });
-        seen.expect(what(number), inboxes.map(name).collect::<BTreeSet<_>>().len());
+        let inboxes = history.inboxes.iter().filter(|it| counts(it) && it.options().covers(&message.topic));
+        let readers = inboxes.map(|inbox| &history.processes[inbox.process]);
+        let readers = readers.filter(|it| it.ended.is_none_or(|ended| message.began <= ended));
+        seen.expect(what(number), readers.map(|it| &it.name).collect::<BTreeSet<_>>().len());
         seen.expect("send", 1);
         if let Some((_, result)) = &message.result {
             // A wait for backpressure counts in the time of the delivery.
@@ -107,12 +168,35 @@ fn measure_messages(plan: &Plan, history: &History, seen: &mut Seen) {
         }
     }
     let is_timed = !has_relayed_backpressure(plan, history);
-    for ((message, _), at) in arrivals {
+    for (&(message, _), at) in arrivals {
         seen.end(what(message), Ok(if is_timed { at - history.messages[message].began } else { 0.0 }));
     }
 }
 
-fn measure_calls(history: &History, seen: &mut Seen) {
+/// Returns whether a call needs a relay. If that is not found in time, the error depends on whether the request has left.
+fn needs_relay(facts: &Facts<'_>, call: &Call) -> bool {
+    let Some(To::Named(name)) = &call.step.to else { return false };
+    let callee = facts.history.processes.iter().position(|it| it.name == *name);
+    callee.is_some_and(|callee| facts.is_blocked(call.process, callee))
+}
+
+/// Returns whether a member has begun to end during a call. Its caller may time out before it learns of that.
+fn ends_during(history: &History, member: &str, call: &Call) -> bool {
+    let mut endings = history.processes.iter().filter(|it| it.name == member).filter_map(|it| it.ending);
+    call.end.is_some_and(|(end, _)| endings.any(|at| (call.began..end).contains(&at)))
+}
+
+/// Returns the time of a call, without the share of one-way jobs. Before 0.10, waiting calls starved those.
+fn own_time(history: &History, call: &Call, end: f64) -> f64 {
+    let jobs = history.handlers.iter().filter(|it| matches!(it.job, Job::Message(_)));
+    let jobs = jobs.filter(|it| (call.began..end).contains(&it.began));
+    let used: f64 = jobs.map(|it| it.finished.unwrap_or(end).min(end) - it.began).sum();
+    let time = end - call.began;
+    time - used.min(time / 3.0)
+}
+
+fn measure_calls(facts: &Facts<'_>, seen: &mut Seen) {
+    let history = facts.history;
     // The error of a failing handler is what its caller should get.
     let refuses = |member: Option<&str>| {
         let is_named =
@@ -136,6 +220,18 @@ fn measure_calls(history: &History, seen: &mut Seen) {
             {
                 Some("Unreachable".into())
             }
+            // A member is `Busy` during its leave, which since 0.10 also waits for the handlers of `run_to_end`.
+            Reply::Error { kind, text, .. } if kind == "Busy" && text.contains("it is leaving") => {
+                Some("Unreachable".into())
+            }
+            Reply::Error { kind, .. } if kind == "TimedOut" && needs_relay(facts, call) => {
+                Some("Unreachable".into())
+            }
+            Reply::Error { kind, from: Some(from), .. }
+                if kind == "TimedOut" && ends_during(history, from, call) =>
+            {
+                Some("Lost".into())
+            }
             Reply::Error { kind, .. } => Some(kind.clone()),
             _ => None,
         });
@@ -145,7 +241,7 @@ fn measure_calls(history: &History, seen: &mut Seen) {
         seen.expect(what, 1);
         match (call.end, error) {
             (_, Some(kind)) => seen.end(what, Err(kind)),
-            (Some((at, _)), None) if call.has_succeeded() => seen.end(what, Ok(at - call.began)),
+            (Some((at, _)), None) if call.has_succeeded() => seen.end(what, Ok(own_time(history, call, at))),
             _ => {}
         }
     }

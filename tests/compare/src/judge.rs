@@ -29,7 +29,7 @@ impl Runs {
     }
 
     pub fn first(&self, measure: &Measure) -> Figure {
-        self.runs[0].figures.get(measure).copied().unwrap_or_default()
+        self.runs[0].figure(measure)
     }
 
     pub fn first_outcomes(&self) -> &[String] {
@@ -63,12 +63,27 @@ impl Difference<'_> {
         if !old.is_right() {
             return false;
         }
-        let Measure::Seconds(what) = self.measure else { return true };
-        // A release that also delivers the end of a backlog has a higher median and busier links, and is not slower.
-        [what, "message"].into_iter().all(|what| {
-            let failed = |run: &Run| run.figures.get(&Measure::Failed(what)).copied().unwrap_or_default();
-            failed(old).value - failed(new).value <= 0.05 * failed(old).of as f64
-        })
+        // Before 0.10, a seed that was still joining completed a join. A program that goes on later meets other events.
+        if new.join_waits > old.join_waits + 0.1 {
+            return matches!(self.measure, Measure::Broken(_) | Measure::Wrong(_));
+        }
+        let fall = |measure| old.figure(&measure).value - new.figure(&measure).value;
+        let has_more_bytes = new.delivered_bytes > 1.05 * old.delivered_bytes;
+        match *self.measure {
+            // A release that also delivers the end of a backlog has a higher median and busier links, and is not slower.
+            Measure::Seconds(what) => {
+                let attempts = |what| old.figure(&Measure::Failed(what)).of as f64;
+                let is_similar = |what| fall(Measure::Failed(what)) <= 0.05 * attempts(what);
+                !has_more_bytes && [what, "message"].into_iter().all(is_similar)
+            }
+            // One long message takes the room of several short ones, and a stalled publisher reaches later readers.
+            Measure::Failed("message") => !has_more_bytes && old.last_send <= 1.0 + 1.25 * new.last_send,
+            // Before 0.10, a call failed at once with `NoHandler` during a join or a partition. One that waits has other errors.
+            Measure::Error(what, _) if fall(Measure::Error(what, "NoHandler".into())) > 0.0 => false,
+            // This measure is for a change of kind. `Failed` has additional errors, and attempts that never end.
+            Measure::Error(what, _) => new.errors(what) <= old.errors(what),
+            _ => true,
+        }
     }
 
     fn mean(&self, value: impl Fn(Figure, Figure) -> f64) -> f64 {

@@ -5,6 +5,7 @@ use std::fmt::Debug;
 
 use applications::oracle::Law;
 
+#[derive(Default)]
 pub struct Run {
     /// Each figure is better if it is lower.
     pub figures: BTreeMap<Measure, Figure>,
@@ -13,11 +14,27 @@ pub struct Run {
     pub trace_hash: u128,
     /// Seconds by which a time may depend on whether other traffic has already opened a connection.
     pub handshake: f64,
+    /// Length of all messages that have arrived.
+    pub delivered_bytes: f64,
+    /// Time at which the last message was sent.
+    pub last_send: f64,
+    /// Seconds for which all programs together have waited for a join beside several seeds.
+    pub join_waits: f64,
 }
 
 impl Run {
+    pub fn figure(&self, measure: &Measure) -> Figure {
+        self.figures.get(measure).copied().unwrap_or_default()
+    }
+
+    /// Returns the number of attempts that have ended with an error.
+    pub fn errors(&self, what: &str) -> f64 {
+        let errors = self.figures.iter().filter(|(it, _)| matches!(it, Measure::Error(of, _) if *of == what));
+        errors.map(|(_, figure)| figure.value).sum()
+    }
+
     pub fn is_right(&self) -> bool {
-        !self.figures.keys().any(|measure| matches!(measure, Measure::Broken(_)))
+        !self.figures.keys().any(|measure| matches!(measure, Measure::Broken(_) | Measure::Wrong(_)))
     }
 }
 
@@ -31,6 +48,8 @@ pub enum Measure {
     Seconds(&'static str),
     /// 1 if the run breaks this promise of the manual.
     Broken(Law),
+    /// 1 if the run has this wrong result, for which there is no law.
+    Wrong(&'static str),
 }
 
 #[derive(Clone, Copy, Default)]
@@ -94,6 +113,6 @@ impl Seen {
                 add(Measure::Seconds(what), median);
             }
         }
-        Run { figures, outcomes: self.outcomes, trace_hash, handshake: 0.0 }
+        Run { figures, outcomes: self.outcomes, trace_hash, ..Run::default() }
     }
 }

@@ -108,7 +108,11 @@ impl<N: Number> Process<N> {
         Box::pin(async move {
             match step {
                 Step::Sleep(time) => self.sleep(time).await,
-                Step::Joined => drop(self.handle.joined().await),
+                Step::Joined => {
+                    drop(self.handle.joined().await);
+                    let now = self.now();
+                    self.history().processes[self.id].joined.get_or_insert(now);
+                }
                 Step::Subscribe(step) => self.subscribe(step),
                 Step::Serve(step) => self.serve(step),
                 Step::Send(step) => self.send(step).await,
