@@ -166,7 +166,7 @@ pub const SWITCHES: &[Switch] = &[
     },
     Switch {
         name: "N21",
-        fault: "A sender changes its relay, and overtakes the messages that wait for a dial or for a slow link.",
+        fault: "A sender changes its relay, and overtakes the messages that wait for a dial or for a slow link; or it skips a subscriber meanwhile.",
         laws: &[Law::Lossless, Law::Counted],
         trigger: Trigger::Message(|facts, inbox, message| {
             let history = facts.history;
@@ -212,7 +212,7 @@ pub const SWITCHES: &[Switch] = &[
                     || has_failed && facts.is_blocked(message.process, relay)
             };
             facts.is_blocked(message.process, inbox.process)
-                && !facts.stays(message.process)
+                && message.accepted().is_some_and(|at| facts.ending(message.process) < at + 30.0)
                 && relays.any(loses)
         }),
     },
@@ -248,7 +248,9 @@ pub const SWITCHES: &[Switch] = &[
         trigger: Trigger::Reading(|facts, reading| {
             let is_receiving = |write: &Write| {
                 let mut others = write.seen.iter().filter(|(other, _)| **other != reading.process);
-                write.bytes > 100_000 && others.any(|(_, at)| (reading.began..reading.at + 1.0).contains(at))
+                !facts.stays(write.process)
+                    && write.bytes > 100_000
+                    && others.any(|(_, at)| (reading.began..reading.at + 1.0).contains(at))
             };
             reading.values.is_ok() && facts.history.writes.iter().any(is_receiving)
         }),

@@ -98,7 +98,7 @@ impl Calling<'_> {
         }
         for handler in &self.handlers {
             let (inboxes, own) = (&self.facts.history.inboxes, &self.facts.history.inboxes[handler.inbox]);
-            // Manual: "until you abort the returned task or serve the topic again"
+            // Manual: "until you serve the topic again, or abort the task"
             let is_replaced = inboxes[handler.inbox + 1..].iter().any(|later| {
                 later.process == own.process && later.service().is_some() && later.opened < self.call.began
             });
