@@ -296,7 +296,7 @@ exemptions! {
         cause: "The sender has left after a fault that may have lost a message at its forwarder.",
         end: "It covers only that message.",
         reason: "The sender leaves before it repeats the last sequence number through other forwarders.",
-        manual: "known-issues.md", "A subscriber gets no `Missed` for a message that is lost with its forwarder, if the sender leaves right afterwards.",
+        manual: "known-issues.md", "A subscriber gets no `Missed` for a message that is lost with its forwarder or relay, if the sender leaves right afterwards.",
     }
     OvertakenForward = "overtaken-forward" {
         cause: "A member has left since the message was sent through a forwarder.",
