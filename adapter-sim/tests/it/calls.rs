@@ -569,6 +569,49 @@ fn a_dropped_call_that_runs_to_its_end_is_not_repeated_after_a_crash() {
 }
 
 #[test]
+fn a_long_one_way_job_delays_no_job_after_the_worker_was_idle() {
+    const SLEEP: Topic<u64, ()> = Topic::new("sleep");
+    let mut cluster = Cluster::new(1);
+    let has_started = kept::<AtomicU32>();
+    cluster.spawn("worker", move |cluster| async move {
+        let handle = cluster.clone();
+        cluster.serve(&SLEEP, 1, move |time, _| {
+            has_started.fetch_add(u32::from(time == 1), Relaxed);
+            let work = handle.sleep(millis(time));
+            async move {
+                work.await;
+                Ok(())
+            }
+        })?;
+        pending().await
+    });
+    for name in ["caller-0", "caller-1"] {
+        cluster.spawn(name, move |cluster| async move {
+            // The first calls wait for the long job, and the others begin at about 30 s.
+            for (pause, count) in [(20, 3), (5, 30)] {
+                cluster.sleep(secs(pause)).await;
+                let options = CallOptions::new().timeout(secs(60));
+                let calls: Vec<_> =
+                    (0..count).map(|_| cluster.ask_with(Dest::Any, &SLEEP, &500, options)).collect();
+                for call in calls {
+                    call.await?;
+                }
+            }
+            pending().await
+        });
+    }
+    cluster.spawn("sender", |cluster| async move {
+        for (pause, time) in [(3, 20_000), (32, 1)] {
+            cluster.sleep(secs(pause)).await;
+            cluster.tell(Dest::Any, &SLEEP, &time)?;
+        }
+        pending().await
+    });
+    cluster.run_for(secs(38));
+    assert_eq!(has_started.load(Relaxed), 1);
+}
+
+#[test]
 fn dropped_calls_that_run_to_their_end_leave_room_for_other_calls() {
     let mut cluster = Cluster::new(1);
     let is_answered = kept::<Cell<bool>>();

@@ -88,6 +88,12 @@ impl Callers {
 
     /// Adds a caller to the line of an inbox, unless it has a place there.
     fn add(&mut self, cx: &mut Context, inbox: u64, caller: Caller, patience: Duration, deadline: Instant) {
+        // Callers that come after a pause inherit no turn from earlier ones.
+        if !self.lines.contains_key(&inbox)
+            && let Some(queue) = cx.inboxes.get_mut(inbox).filter(|queue| queue.count_jobs() == 0)
+        {
+            queue.no_jobs_until = Instant::ZERO;
+        }
         let line = self.lines.entry(inbox).or_default();
         if let Some(waiting) = line.waiting.iter_mut().find(|waiting| waiting.caller == caller) {
             waiting.deadline = deadline;
