@@ -24,8 +24,10 @@ pub fn measure(plan: &Plan, history: &History) -> Run {
     run.delivered_bytes = arrivals.keys().map(|&(it, _)| f64::from(history.messages[it].bytes)).sum();
     run.last_send = history.messages.last().map_or(0.0, |it| it.began);
     if plan.seeds.len() > 1 {
-        run.join_waits = history.processes.iter().filter_map(|it| Some(it.joined? - it.started)).sum();
+        let waits = history.processes.iter().filter_map(|it| Some(it.joined? - it.started));
+        run.longest_join = waits.fold(0.0, f64::max);
     }
+    run.jobs = history.handlers.iter().filter(|it| matches!(it.job, Job::Message(_))).count();
     run.outcomes = history.to_string().lines().map(String::from).collect();
     let broken = Outcome::judge(plan, history).violations.into_iter().map(|(it, _)| Measure::Broken(it.law));
     for measure in broken.chain(wrong_results(history).map(Measure::Wrong)) {
@@ -89,7 +91,9 @@ fn measure_flushes(plan: &Plan, history: &History, arrivals: &Arrivals<'_>, seen
         // Before 0.10, it concealed the loss of messages from the time of the join, and of those that found no relay.
         let has_lost = sent.any(|(number, it)| {
             let is_early = it.began < history.processes[it.process].started + 4.0;
-            it.accepted().is_some() && !arrived.contains(&number) && (is_early || has_firewall)
+            let mut inboxes = history.inboxes.iter().filter(|inbox| counts(inbox));
+            let is_wanted = it.is_selected() || inboxes.any(|inbox| inbox.options().covers(&it.topic));
+            it.accepted().is_some() && is_wanted && !arrived.contains(&number) && (is_early || has_firewall)
         });
         let what = if flush.is_leave { "leave" } else { "flush" };
         seen.expect(what, 1);
@@ -102,7 +106,7 @@ fn measure_flushes(plan: &Plan, history: &History, arrivals: &Arrivals<'_>, seen
     }
 }
 
-/// Returns whether a member has removed a key before a flush. Before 0.10, a flush without remaining keys succeeded at once.
+/// Returns whether a member has removed a key before a flush. Before 0.10, a flush did not always wait for that.
 fn has_removal(history: &History, flush: &Flush) -> bool {
     let mut writes = history.writes[..flush.writes].iter().filter(|it| it.process == flush.process);
     writes.any(|it| it.is_removal && matches!(it.place, Place::Key { .. }))
@@ -187,10 +191,16 @@ fn ends_during(history: &History, member: &str, call: &Call) -> bool {
 }
 
 /// Returns the time of a call, without the share of one-way jobs. Before 0.10, waiting calls starved those.
-fn own_time(history: &History, call: &Call, end: f64) -> f64 {
-    let jobs = history.handlers.iter().filter(|it| matches!(it.job, Job::Message(_)));
-    let jobs = jobs.filter(|it| (call.began..end).contains(&it.began));
-    let used: f64 = jobs.map(|it| it.finished.unwrap_or(end).min(end) - it.began).sum();
+fn own_time(history: &History, number: usize, end: f64) -> f64 {
+    let call = &history.calls[number];
+    let used = history.handlers.iter().find(|it| it.job == Job::Call(number)).map_or(0.0, |own| {
+        let jobs =
+            history.handlers.iter().filter(|it| it.inbox == own.inbox && matches!(it.job, Job::Message(_)));
+        let jobs = jobs.filter(|it| (call.began..own.began).contains(&it.began));
+        let used: f64 = jobs.map(|it| it.finished.unwrap_or(end).min(own.began) - it.began).sum();
+        let handlers = history.inboxes[own.inbox].service().map_or(0, |step| step.handlers);
+        used / if handlers == 0 { 16.0 } else { f64::from(handlers) }
+    });
     let time = end - call.began;
     time - used.min(time / 3.0)
 }
@@ -207,7 +217,7 @@ fn measure_calls(facts: &Facts<'_>, seen: &mut Seen) {
             .filter(is_named)
             .any(|it| it.service().is_some_and(|step| step.failure.is_some()))
     };
-    for call in history.calls.iter().filter(|call| call.step.drop_ms == 0) {
+    for (number, call) in history.calls.iter().enumerate().filter(|(_, call)| call.step.drop_ms == 0) {
         let what = if call.step.ask_many { "stream" } else { "call" };
         let error = call.replies.iter().find_map(|reply| match reply {
             // Before 0.10, a handler that the end of `main` had dropped seemed to refuse its request.
@@ -241,7 +251,9 @@ fn measure_calls(facts: &Facts<'_>, seen: &mut Seen) {
         seen.expect(what, 1);
         match (call.end, error) {
             (_, Some(kind)) => seen.end(what, Err(kind)),
-            (Some((at, _)), None) if call.has_succeeded() => seen.end(what, Ok(own_time(history, call, at))),
+            (Some((at, _)), None) if call.has_succeeded() => {
+                seen.end(what, Ok(own_time(history, number, at)))
+            }
             _ => {}
         }
     }

@@ -63,8 +63,9 @@ impl Difference<'_> {
         if !old.is_right() {
             return false;
         }
-        // Before 0.10, a seed that was still joining completed a join. A program that goes on later meets other events.
-        if new.join_waits > old.join_waits + 0.1 {
+        // Before 0.10, a seed that was still joining completed a join. A program that goes on later, by at most two
+        // probe timeouts, meets other events.
+        if (0.1..=1.0).contains(&(new.longest_join - old.longest_join)) {
             return matches!(self.measure, Measure::Broken(_) | Measure::Wrong(_));
         }
         let fall = |measure| old.figure(&measure).value - new.figure(&measure).value;
@@ -78,10 +79,15 @@ impl Difference<'_> {
             }
             // One long message takes the room of several short ones, and a stalled publisher reaches later readers.
             Measure::Failed("message") => !has_more_bytes && old.last_send <= 1.0 + 1.25 * new.last_send,
-            // Before 0.10, a call failed at once with `NoHandler` during a join or a partition. One that waits has other errors.
-            Measure::Error(what, _) if fall(Measure::Error(what, "NoHandler".into())) > 0.0 => false,
-            // This measure is for a change of kind. `Failed` has additional errors, and attempts that never end.
-            Measure::Error(what, _) => new.errors(what) <= old.errors(what),
+            Measure::Error(what, _) => {
+                // Before 0.10, a call failed at once with `NoHandler` during a join or a partition. One that waits has other errors.
+                let waited = fall(Measure::Error(what, "NoHandler".into())).max(0.0);
+                // This measure is for a change of kind. `Failed` has additional errors, and attempts that never end.
+                let explained = waited + (new.errors(what) - old.errors(what)).max(0.0);
+                explained <= 0.0 || -fall(self.measure.clone()) > explained
+            }
+            // A busy worker that loses no jobs has less time for calls.
+            Measure::Failed("call" | "stream") => new.jobs <= old.jobs + old.jobs / 4 + 1,
             _ => true,
         }
     }

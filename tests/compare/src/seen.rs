@@ -18,8 +18,10 @@ pub struct Run {
     pub delivered_bytes: f64,
     /// Time at which the last message was sent.
     pub last_send: f64,
-    /// Seconds for which all programs together have waited for a join beside several seeds.
-    pub join_waits: f64,
+    /// The longest wait of a program for its join beside several seeds, in seconds.
+    pub longest_join: f64,
+    /// Number of one-way jobs that have started.
+    pub jobs: usize,
 }
 
 impl Run {
