@@ -2,6 +2,8 @@
 //!
 //! A switch names its trigger as narrowly as the applications can see it. `known/NAME.json` is a plan that shows the fault.
 
+use std::collections::BTreeSet;
+
 use crate::history::{Call, Flush, Inbox, Item, Message, Place, Reading, Write, seconds};
 use crate::oracle::{Facts, Law, Subject, Violation};
 use crate::plan::{How, Step, To};
@@ -183,7 +185,7 @@ pub const SWITCHES: &[Switch] = &[
     },
     Switch {
         name: "N14",
-        fault: "One-way jobs take most of a worker's time unless several established callers have a backlog of slow calls.",
+        fault: "One-way jobs take most of a worker's time unless more established callers than handlers have a backlog of slow calls.",
         laws: &[Law::Share],
         trigger: Trigger::Call(|facts, call| {
             let end = |call: &Call| call.end.map_or(facts.history.end, |(at, _)| at);
@@ -197,7 +199,11 @@ pub const SWITCHES: &[Switch] = &[
             let is_new = call.began < facts.process(call.process).started + facts.settle;
             let mut services = facts.history.inboxes.iter().filter_map(Inbox::service);
             let has_option = services.any(|it| it.messages_as_requests || it.one_per_member);
-            !has_other_caller || !call.step.at_once || is_fast || is_new || has_option
+            let callers: BTreeSet<usize> = facts.history.calls.iter().map(|it| it.process).collect();
+            let mut services = facts.history.inboxes.iter().filter_map(Inbox::service);
+            let has_spare_handlers =
+                services.any(|it| it.handlers == 0 || it.handlers as usize > callers.len());
+            !has_other_caller || has_spare_handlers || !call.step.at_once || is_fast || is_new || has_option
         }),
     },
     Switch {

@@ -111,7 +111,7 @@ pub(super) fn judge(facts: &Facts<'_>, verdict: &mut Verdict) {
         }
         if result.is_ok() || others.is_empty() {
             let idle = end - free;
-            // Manual: "Queued broadcasts can delay it."
+            // Manual: "No broadcasts are queued ahead."
             let queued = facts.transfer_time(facts.history.bytes_broadcast());
             verdict.demand(Law::Granted, idle <= facts.settle + queued, || {
                 violation(number, format!("has waited {idle:.3} s for a free lock"))
