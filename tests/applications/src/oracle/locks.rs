@@ -38,11 +38,13 @@ pub(super) fn judge(facts: &Facts<'_>, verdict: &mut Verdict) {
         |until: f64| facts.is_calm_until(until) && voters.iter().all(|&it| until < facts.ending(it));
     // Manual: "The very first grant requires all voters to run together for one lease"
     let ready = voters.iter().map(|&voter| facts.since(voter)).fold(0.0, f64::max) + 2.0 * seconds(LEASE_MS);
+    // Manual: "No broadcasts are queued ahead."
+    let queued = facts.transfer_time(facts.history.bytes_broadcast());
     // Manual: "If the voters do not respond, it fails after 1 s plus five round trips."
     // Manual: "[`LockError::NoMajority`] or [`LockError::Mismatch`] after 2 s"
     let reaches_voters = |process: usize, began: f64, end: f64| {
         // The join, the connection and the request take these round trips.
-        8.0 * facts.round_trip < 2.0
+        8.0 * facts.round_trip + queued < 2.0
             && ready <= began
             && facts.is_in_cluster(process, began)
             && are_voters_up(end)
@@ -111,8 +113,6 @@ pub(super) fn judge(facts: &Facts<'_>, verdict: &mut Verdict) {
         }
         if result.is_ok() || others.is_empty() {
             let idle = end - free;
-            // Manual: "No broadcasts are queued ahead."
-            let queued = facts.transfer_time(facts.history.bytes_broadcast());
             verdict.demand(Law::Granted, idle <= facts.settle + queued, || {
                 violation(number, format!("has waited {idle:.3} s for a free lock"))
             });

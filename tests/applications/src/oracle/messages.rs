@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::facts::{INBOX, OVERHEAD, Sent, WINDOW};
 use super::{Facts, Law, Subject, Verdict};
 use crate::BROADCAST_REPAIR;
-use crate::history::{Flush, Inbox, Item, Job, Message, seconds};
+use crate::history::{Call, Flush, Inbox, Item, Job, Message, seconds};
 use crate::plan::{Fault, How, Serve, To, is_many};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -75,8 +75,15 @@ fn judge_refusals(facts: &Facts<'_>, process: usize, verdict: &mut Verdict) {
                 let backlogs = backlogs.get_or_insert_with(|| facts.backlogs(process, |_| true));
                 let streams =
                     |inbox: &Inbox| inbox.process == process && inbox.service().is_some_and(Serve::streams);
+                // A call that waits for a handler sends its request at any time.
+                let fills_queue = |call: &Call| {
+                    call.process == process
+                        && f64::from(call.step.bytes) > facts.queue_limit()
+                        && (call.began..call.end.map_or(history.end, |(end, _)| end)).contains(at)
+                };
                 message.how.is_some()
                     && (!facts.is_calm_until(*at)
+                        || history.calls.iter().any(fills_queue)
                         || backlogs[&Sent::Message(number)] > facts.queue_limit()
                         || message.is_joining && message.is_broadcast() && !facts.is_retained(message)
                         || history.inboxes.iter().any(|inbox| inbox.options().waits() || streams(inbox)))
@@ -415,7 +422,7 @@ impl Reading<'_> {
         let arrived = self.arrival(message, accepted);
         // Manual: "Closes an inbox. Its messages are dropped"
         let closed = self.inbox.closed.unwrap_or(f64::INFINITY).min(facts.ending(receiver));
-        if closed.is_finite() && (closed < self.read_by(arrived) || !facts.is_calm_until(closed)) {
+        if closed.is_finite() && (closed <= self.read_by(arrived) || !facts.is_calm_until(closed)) {
             return false;
         }
         let confirmation = facts.confirmation_of(number);
