@@ -167,6 +167,15 @@ fn a_loss_is_reported_after_a_minute_of_broken_connections() {
     assert_eq!(scenario.run(8_500_380, Vec::new(), Vec::new(), &mut |_| {}).explanation, None);
 }
 
+/// The seed has moved, so its ping ends the join before its topics are known. The next flush reports the waiting message.
+#[test]
+fn a_message_that_waits_for_the_join_is_not_owed_to_a_member_without_known_topics() {
+    let text = "cluster 2 with seed 9600140\nrun 10 s\nat 898 ms readdress n1\nat 898 ms bounce n0 down 226 ms\n\
+                at 1.271 s tell n0 -> n1 1\nexpect recovery";
+    let scenario = Scenario::parse("test", text, None).expect("a valid scenario");
+    assert_eq!(scenario.run(9_600_140, Vec::new(), Vec::new(), &mut |_| {}).explanation, None);
+}
+
 #[test]
 fn a_new_member_fetches_an_old_write_in_time() {
     let start = "cluster 2 with watches\nat 0 ms store everyone";

@@ -299,10 +299,10 @@ exemptions! {
         manual: "known-issues.md", "A subscriber gets no `Missed` for a message that is lost with its forwarder or relay, if the sender leaves right afterwards.",
     }
     OvertakenForward = "overtaken-forward" {
-        cause: "A member has left since the message was sent through a forwarder.",
+        cause: "A member has left since the message was sent through a forwarder, or has returned within 30 s before.",
         end: "It covers only that message.",
         reason: "Later messages take other forwarders, and the reader drops one that they have overtaken.",
-        manual: "known-issues.md", "If the receivers of a forwarded message change, a later one can overtake it, and it is then lost.",
+        manual: "known-issues.md", "If the receivers of a forwarded message change, or one has just returned, a later one can overtake and displace it.",
     }
     NoConnection = "no-connection" {
         cause: "Three dials to a running member have failed in a row, or a handshake has had no response for 10 s.",

@@ -12,6 +12,8 @@ use super::{Done, Exemption, FAULTS, MemberRun, MessageStep, Note, Parties, Rule
 const KNOWN_AFTER: Duration = Duration::from_secs(5);
 /// Time for which a flush reports a lost broadcast, and any loss with a member that has failed.
 const RECENT_LOSS: Duration = Duration::from_secs(30);
+/// More than the time for which a member that has returned gets its messages directly, which changes the routes to the others.
+const RETURN_TIME: Duration = Duration::from_secs(30);
 /// Time for which a flush waits for a write of key-values.
 const RECENT_WRITE: Duration = Duration::from_secs(60);
 
@@ -232,7 +234,12 @@ pub(super) fn done(owed: &mut Owed, step: &MessageStep<'_>) -> Result<(), String
                     } else {
                         let around = Parties::Around(by.member);
                         let leave = step.fault_among(&[Exemption::Leave], around, debt.item.at);
-                        step.fault(around, debt.item.at).or(leave.map(|_| Exemption::OvertakenForward))
+                        let has_returned = step.running.iter().any(|other| {
+                            step.views.was_dead(from.member, other.member, debt.item.at - RETURN_TIME)
+                        });
+                        let has_new_routes = leave.is_some() || has_returned;
+                        step.fault(around, debt.item.at)
+                            .or(has_new_routes.then_some(Exemption::OvertakenForward))
                     };
                     step.demand(false, exemption, || {
                         format!("lacks message {number} of {from}, which has found that all has arrived")

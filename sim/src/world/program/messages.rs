@@ -186,8 +186,10 @@ impl Program {
         let (receivers, is_certain) = match to {
             To::One(member) => {
                 let known = self.talk.node().member_by_id(self.id_of(member));
-                let is_live = known.is_some_and(|known| known.state() <= State::Suspect);
-                (self.run_of_member(member).into_iter().collect(), is_live)
+                // "`Missed` counts only messages whose publisher knew the subscriber." A ping can end a join without its topics.
+                let is_known =
+                    known.is_some_and(|it| it.state() <= State::Suspect && it.register("talk/0").is_some());
+                (self.run_of_member(member).into_iter().collect(), is_known)
             }
             To::AllBut(_) => {
                 let mut receivers = self.receivers(now, topic, &|_| true);
