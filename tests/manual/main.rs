@@ -203,6 +203,8 @@ mod tutorial_join {
     example!("tutorial/join");
 
     fn write_key() -> Key {
+        // A simulated host lacks the project's folder if that is below `/tmp`.
+        std::env::set_current_dir("/tmp").expect("a folder");
         std::fs::write("cluster.key", crate::cluster::KEY).expect("a disk");
         crate::cluster::key()
     }
