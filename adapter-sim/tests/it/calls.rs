@@ -15,6 +15,7 @@ use crate::{kept, secs};
 
 const ROWS: Topic<u32, u32> = Topic::new("rows");
 const WORK: Topic<String, u32> = Topic::new("work");
+const SLEEP: Topic<u64, ()> = Topic::new("sleep");
 
 const fn millis(millis: u64) -> Duration {
     Duration::from_millis(millis)
@@ -376,15 +377,13 @@ fn two_tasks_can_wait_to_respond_to_one_request_and_for_its_cancellation() {
     assert_eq!(ended.load(Relaxed), 4);
 }
 
-#[test]
-fn slow_one_way_jobs_leave_short_calls_most_of_a_worker() {
-    const SLEEP: Topic<u64, ()> = Topic::new("sleep");
-    let mut cluster = Cluster::new(1);
-    let (answered, jobs) = (kept::<AtomicU32>(), kept::<AtomicU32>());
+/// Starts a worker with one handler for [`SLEEP`], and returns the number of its starts for `counted` milliseconds.
+fn spawn_sleeper(cluster: &mut Cluster, counted: u64) -> &'static AtomicU32 {
+    let starts = kept::<AtomicU32>();
     cluster.spawn("worker", move |cluster| async move {
         let handle = cluster.clone();
         cluster.serve(&SLEEP, 1, move |time, _| {
-            jobs.fetch_add(u32::from(time == 500), Relaxed);
+            starts.fetch_add(u32::from(time == counted), Relaxed);
             let work = handle.sleep(millis(time));
             async move {
                 work.await;
@@ -393,6 +392,13 @@ fn slow_one_way_jobs_leave_short_calls_most_of_a_worker() {
         })?;
         pending().await
     });
+    starts
+}
+
+#[test]
+fn slow_one_way_jobs_leave_short_calls_most_of_a_worker() {
+    let mut cluster = Cluster::new(1);
+    let (answered, jobs) = (kept::<AtomicU32>(), spawn_sleeper(&mut cluster, 500));
     for name in ["caller-0", "caller-1"] {
         cluster.spawn(name, move |cluster| async move {
             cluster.sleep(secs(3)).await;
@@ -570,21 +576,8 @@ fn a_dropped_call_that_runs_to_its_end_is_not_repeated_after_a_crash() {
 
 #[test]
 fn a_long_one_way_job_delays_no_job_after_the_worker_was_idle() {
-    const SLEEP: Topic<u64, ()> = Topic::new("sleep");
     let mut cluster = Cluster::new(1);
-    let has_started = kept::<AtomicU32>();
-    cluster.spawn("worker", move |cluster| async move {
-        let handle = cluster.clone();
-        cluster.serve(&SLEEP, 1, move |time, _| {
-            has_started.fetch_add(u32::from(time == 1), Relaxed);
-            let work = handle.sleep(millis(time));
-            async move {
-                work.await;
-                Ok(())
-            }
-        })?;
-        pending().await
-    });
+    let has_started = spawn_sleeper(&mut cluster, 1);
     for name in ["caller-0", "caller-1"] {
         cluster.spawn(name, move |cluster| async move {
             // The first calls wait for the long job, and the others begin at about 30 s.

@@ -193,16 +193,14 @@ pub const SWITCHES: &[Switch] = &[
             let late = end(call) - (end(call) - call.began - facts.settle) / 4.0;
             let mut others = facts.history.calls.iter().filter(|other| other.process != call.process);
             let has_other_caller = others.any(|other| (other.began..end(other)).contains(&late));
+            let services = || facts.history.inboxes.iter().filter_map(Inbox::service);
             // A request to a fast handler is pipelined, and waits in the inbox behind the jobs.
-            let mut services = facts.history.inboxes.iter().filter_map(Inbox::service);
-            let is_fast = services.any(|it| seconds(it.work_ms) < 0.01 + 8.0 * facts.round_trip);
+            let is_fast = services().any(|it| seconds(it.work_ms) < 0.01 + 8.0 * facts.round_trip);
             let is_new = call.began < facts.process(call.process).started + facts.settle;
-            let mut services = facts.history.inboxes.iter().filter_map(Inbox::service);
-            let has_option = services.any(|it| it.messages_as_requests || it.one_per_member);
+            let has_option = services().any(|it| it.messages_as_requests || it.one_per_member);
             let callers: BTreeSet<usize> = facts.history.calls.iter().map(|it| it.process).collect();
-            let mut services = facts.history.inboxes.iter().filter_map(Inbox::service);
             let has_spare_handlers =
-                services.any(|it| it.handlers == 0 || it.handlers as usize > callers.len());
+                services().any(|it| it.handlers == 0 || it.handlers as usize > callers.len());
             !has_other_caller || has_spare_handlers || !call.step.at_once || is_fast || is_new || has_option
         }),
     },
