@@ -44,6 +44,13 @@ pub(super) struct Unconfirmed {
     sent: Option<Ticket>,
 }
 
+impl Unconfirmed {
+    /// Returns the time between the last repetition and the next one.
+    fn delay(self) -> Duration {
+        REPEAT_DELAY * 2_u32.pow(self.repeats)
+    }
+}
+
 impl Publisher {
     /// Schedules sending the last sequence numbers to readers.
     pub(super) fn mark_unconfirmed(&mut self, now: Instant, readers: Readers, delay: Duration) {
@@ -139,7 +146,7 @@ impl Publisher {
                 } else {
                     unconfirmed.repeats += 1;
                     unconfirmed.sent = Some(cx.links.lanes.last_ticket);
-                    unconfirmed.due = cx.now + REPEAT_DELAY * 2_u32.pow(unconfirmed.repeats);
+                    unconfirmed.due = cx.now + unconfirmed.delay();
                 }
                 if sent == Err(SendError::Unreachable) && unconfirmed.repeats == REPEATS_MAX {
                     // No dial follows, whose failure would start the repetitions again. `RECENT` ends them.
@@ -170,8 +177,8 @@ impl Publisher {
         unconfirmed: Unconfirmed,
     ) -> Result<usize, SendError> {
         if unconfirmed.repeats > 0 {
-            // Another relay, or the member itself: the last route may have lost the numbers, too.
-            cx.relays.remove(&member);
+            // The last route may have lost the numbers, too.
+            cx.doubt_relay(member, cx.now - unconfirmed.delay());
         }
         let series = self.series_since(member, unconfirmed.since);
         for &series in &series {

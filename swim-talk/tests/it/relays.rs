@@ -2,7 +2,9 @@
 
 use sim::fault::{Firewall, Paths};
 use sim::{Cluster, Link, NodeId};
-use swim_talk::{Bytes, CallOptions, Delivery, Dest, SendError, SubscribeOptions, TopicId, WhenFull};
+use swim_talk::{
+    Bytes, CallEvent, CallOptions, Delivery, Dest, SendError, SubscribeOptions, TopicId, WhenFull,
+};
 
 use crate::app::{App, Apps as _, ECHO, cluster, forwarding, id, member, ms, run};
 use crate::lifetime::flush;
@@ -79,6 +81,38 @@ fn messages_and_calls_keep_the_relay_that_either_has_found() {
         run(&mut cluster, ms(4_000));
         let forwarded = [2, 3].map(|relay| cluster.app(nodes[relay]).talk.stats().messages_forwarded);
         assert!(matches!(forwarded, [0, (2..)] | [(2..), 0]), "{forwarded:?}");
+    }
+}
+
+/// The call waits until its relay has given up dialling. Through that one, the message would wait as well.
+#[test]
+fn a_message_avoids_a_relay_through_which_a_call_has_got_no_response() {
+    let (mut cluster, nodes, _) = cluster(1, 4);
+    subscribe(&mut cluster, &nodes[1..2], WhenFull::DropOldest);
+    // The sender prefers a relay with a link.
+    cluster.tell(nodes[0], Dest::One(id(2)), ECHO, Bytes::new()).unwrap();
+    block(&mut cluster, &[nodes[0], nodes[2]], &nodes[1..2]);
+    cluster.ask(nodes[0], Dest::One(id(1)), ECHO, "call", CallOptions::new());
+    run(&mut cluster, ms(1_000));
+    cluster.tell(nodes[0], Dest::All, TOPIC, Bytes::new()).unwrap();
+    run(&mut cluster, ms(5_000));
+    assert_eq!(account(cluster.app(nodes[1])), (1, 0));
+}
+
+/// The last sequence numbers are repeated after a message, and without responses each repetition looks for another route.
+#[test]
+fn a_message_does_not_take_the_relay_from_calls_that_get_responses() {
+    let (mut cluster, nodes, _) = cluster(1, 3);
+    subscribe(&mut cluster, &nodes[1..2], WhenFull::DropOldest);
+    block(&mut cluster, &nodes[..1], &nodes[1..2]);
+    cluster.ask(nodes[0], Dest::One(id(1)), ECHO, "call", CallOptions::new());
+    run(&mut cluster, ms(5_000));
+    cluster.tell(nodes[0], Dest::All, TOPIC, Bytes::new()).unwrap();
+    for second in 0..30 {
+        let call = cluster.ask(nodes[0], Dest::One(id(1)), ECHO, "call", CallOptions::new());
+        run(&mut cluster, ms(1_000));
+        let reply = cluster.app(nodes[0]).reply(call);
+        assert!(matches!(reply, Some(CallEvent::Answer { .. })), "after {second} s: {reply:?}");
     }
 }
 
