@@ -31,7 +31,7 @@ mod drawn;
 mod types;
 
 const USAGE: &str = "\
-usage: tests/compare/run [--strict] COMMAND SEEDS...    for example: days 0..1000, or --strict queues 7 12
+usage: tests/compare/run [--strict] [--tolerate=N] COMMAND SEEDS...    for example: days 0..1000, or --strict queues 7 12
 
   applications  the plans of tests/applications: messages, calls, streams, state and locks, with all options
   days          job queues under load and random faults
@@ -40,6 +40,7 @@ usage: tests/compare/run [--strict] COMMAND SEEDS...    for example: days 0..100
   itself        days with the last release beside itself, which checks the tolerance
 
   --strict      requires the same outcomes, at the same times, and the same bytes on the network
+  --tolerate=N  succeeds with up to N worse seeds, which it still prints
 
 A single seed also prints the figures of its first run, and writes its histories to target/compare. The exit code is 1 if a
 seed is worse than with the last release, or with --strict if it differs.";
@@ -86,6 +87,9 @@ fn main() -> ExitCode {
     let mut args: Vec<String> = std::env::args().skip(1).collect();
     let mode = if args.iter().any(|arg| arg == "--strict") { Mode::Strict } else { Mode::Tolerant };
     args.retain(|arg| arg != "--strict");
+    let limit = |arg: &String| arg.strip_prefix("--tolerate=")?.parse::<usize>().ok();
+    let tolerated = args.iter().find_map(limit).unwrap_or(0);
+    args.retain(|arg| limit(arg).is_none());
     let ranges: Option<Vec<Range<u64>>> = args.iter().skip(1).map(|text| parse_seeds(text)).collect();
     let seeds: Vec<u64> = ranges.into_iter().flatten().flatten().collect();
     let count = seeds.len() as u64;
@@ -118,7 +122,7 @@ fn main() -> ExitCode {
     };
     let failed = seeds.into_iter().par_bridge().filter(fails).count();
     println!("{command}: {failed} of {count} seeds are {verdict}");
-    if failed == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+    if failed <= tolerated { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
 fn parse_seeds(text: &str) -> Option<Range<u64>> {
