@@ -40,6 +40,14 @@ fn a_bounced_node_is_down_for_a_while_and_returns() {
 }
 
 #[test]
+fn the_death_of_an_earlier_process_is_not_false_after_a_restart() {
+    holds(
+        "bounce n2 down 40 s\nexpect n0, n1 believe n2 dead within 30 s\nrun until 50 s\n\
+         expect no false deaths\nexpect no false suspicions",
+    );
+}
+
+#[test]
 fn an_unplugged_node_returns_only_after_a_repair() {
     holds(
         "vanish n2\nexpect n0, n1 believe n2 dead within 30 s\nrestart n2\nrun 5 s\n\

@@ -188,7 +188,9 @@ fn no_false_positive(
             _ => continue,
         };
         let Some(subject) = node_of(member.name.as_str()) else { continue };
-        if stage.member(subject).is_some() && !except.has(subject) && !except.has(happened.node) {
+        // An earlier process has really ended.
+        let runs = stage.member(subject).is_some_and(|it| it.local().epoch() <= member.epoch);
+        if runs && !except.has(subject) && !except.has(happened.node) {
             let after = report::time(happened.at.since(since));
             return Err(format!("{} has {verb} {subject}, which runs, after {after}", happened.node));
         }

@@ -200,7 +200,7 @@ pub(super) const VERBS: &[Verb] = &[
     }),
     Verb::new(
         "bounce NODES down TIME [every TIME]",
-        "cuts their power, and starts them again after this time without any saved state",
+        "kills their processes, and starts them again after this time without any saved state",
         |words| {
             let nodes = words.nodes()?;
             let down = words.duration_after("down")?;
@@ -225,7 +225,7 @@ pub(super) const VERBS: &[Verb] = &[
     ),
     Verb::new(
         "vanish NODES [unless last] [every TIME]",
-        "unplugs their computers: streams to them hang instead of failing, and they are isolated until `repair`",
+        "cuts their power: their processes end, streams to them hang, and they are isolated until `repair`",
         |words| {
             let nodes = words.nodes()?;
             stop(words, &nodes, MemberFault::Vanish)
