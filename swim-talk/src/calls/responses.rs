@@ -31,9 +31,6 @@ impl Calls {
     ) {
         let Received { peer, from, ref body, .. } = *received;
         let Some(OpenRequest { id, request, .. }) = self.expected(cx, number, peer, from) else { return };
-        if request.is_forwarded {
-            cx.on_relayed_response(from, peer);
-        }
         let Some(call) = self.table.get_mut(id) else {
             return violated!("an open request belongs to an open call");
         };

@@ -37,10 +37,6 @@ pub(crate) struct Relay {
     until: Instant,
     /// Epoch of the member that could not be reached. After a restart, it may be reachable.
     epoch: Option<Epoch>,
-    /// Set once it has taken anything but calls, which later messages must not overtake.
-    has_messages: bool,
-    /// Time of the last response that has come through it.
-    last_response: Option<Instant>,
 }
 
 /// One receiver.
@@ -143,13 +139,6 @@ impl Context {
         payload: &Payload,
     ) -> Result<(), SendError> {
         let wrapped = Payload::forward(self.id, hops, &[to], payload.encode());
-        // Calls have tried this relay without a response, so it may not reach the member either.
-        if let Some(relay) = self.relays.get_mut(&to)
-            && !relay.has_messages
-            && relay.last_response.is_none()
-        {
-            relay.until = self.now;
-        }
         // The dials to a relay may have failed a moment ago, too.
         for _ in 0..HOPS_MAX {
             let relay = self.choose_relay(to, failed).ok_or(SendError::Unreachable)?;
@@ -165,20 +154,10 @@ impl Context {
         Err(SendError::Unreachable)
     }
 
+    /// The receipt of a relay proves little if indirect probes do not reach the member either. A flush then reports it.
     fn on_relayed(&mut self, to: MemberId, cargo: Cargo) {
-        if let Some(relay) = self.relays.get_mut(&to) {
-            relay.has_messages = true;
-        }
-        // The receipt of a relay proves little if indirect probes do not reach the member either. A flush then reports it.
         if self.node.member_by_id(to).is_some_and(|member| member.state() == State::Suspect) {
             self.lose(to, cargo);
-        }
-    }
-
-    /// Handles a response of a member that has come through another one.
-    pub(crate) fn on_relayed_response(&mut self, from: MemberId, through: MemberId) {
-        if let Some(relay) = self.relays.get_mut(&from).filter(|relay| relay.member == through) {
-            relay.last_response = Some(self.now);
         }
     }
 
@@ -191,7 +170,7 @@ impl Context {
     }
 
     fn valid_relay(&self, to: MemberId) -> Option<MemberId> {
-        let &Relay { member, until, epoch, .. } = self.relays.get(&to)?;
+        let &Relay { member, until, epoch } = self.relays.get(&to)?;
         let is_valid = self.now < until && self.is_live(member) && epoch == self.epoch_of(to);
         if is_valid { Some(member) } else { None }
     }
@@ -220,18 +199,6 @@ impl Context {
         }
     }
 
-    /// Lets later messages take another relay to a member, or a link to it. A relay with a response since that time stays until
-    /// there is a link, because calls would otherwise wait for each failing dial.
-    pub(crate) fn doubt_relay(&mut self, to: MemberId, since: Instant) {
-        if self.relays.get(&to).is_some_and(|relay| relay.last_response >= Some(since)) {
-            for lane in Lane::ALL {
-                self.dial_past_relay(to, lane);
-            }
-        } else {
-            self.relays.remove(&to);
-        }
-    }
-
     /// Returns a relay to a live member after the route through `failed` has failed. A new one preferably has a link.
     pub(crate) fn choose_relay(&mut self, to: MemberId, failed: MemberId) -> Option<MemberId> {
         if !self.is_live(to) {
@@ -252,8 +219,7 @@ impl Context {
             self.relays.clear();
         }
         let (until, epoch) = (self.now + RELAY_TIME, self.epoch_of(to));
-        self.relays
-            .insert(to, Relay { member: relay, until, epoch, has_messages: false, last_response: None });
+        self.relays.insert(to, Relay { member: relay, until, epoch });
         Some(relay)
     }
 

@@ -44,13 +44,6 @@ pub(super) struct Unconfirmed {
     sent: Option<Ticket>,
 }
 
-impl Unconfirmed {
-    /// Returns the time between the last repetition and the next one.
-    fn delay(self) -> Duration {
-        REPEAT_DELAY * 2_u32.pow(self.repeats)
-    }
-}
-
 impl Publisher {
     /// Schedules sending the last sequence numbers to readers.
     pub(super) fn mark_unconfirmed(&mut self, now: Instant, readers: Readers, delay: Duration) {
@@ -146,7 +139,7 @@ impl Publisher {
                 } else {
                     unconfirmed.repeats += 1;
                     unconfirmed.sent = Some(cx.links.lanes.last_ticket);
-                    unconfirmed.due = cx.now + unconfirmed.delay();
+                    unconfirmed.due = cx.now + REPEAT_DELAY * 2_u32.pow(unconfirmed.repeats);
                 }
                 if sent == Err(SendError::Unreachable) && unconfirmed.repeats == REPEATS_MAX {
                     // No dial follows, whose failure would start the repetitions again. `RECENT` ends them.
@@ -177,8 +170,8 @@ impl Publisher {
         unconfirmed: Unconfirmed,
     ) -> Result<usize, SendError> {
         if unconfirmed.repeats > 0 {
-            // The last route may have lost the numbers, too.
-            cx.doubt_relay(member, cx.now - unconfirmed.delay());
+            // Another relay, or the member itself: the last route may have lost the numbers, too.
+            cx.relays.remove(&member);
         }
         let series = self.series_since(member, unconfirmed.since);
         for &series in &series {

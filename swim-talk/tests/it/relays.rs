@@ -2,9 +2,7 @@
 
 use sim::fault::{Firewall, Paths};
 use sim::{Cluster, Link, NodeId};
-use swim_talk::{
-    Bytes, CallEvent, CallOptions, Delivery, Dest, SendError, SubscribeOptions, TopicId, WhenFull,
-};
+use swim_talk::{Bytes, CallOptions, Delivery, Dest, SendError, SubscribeOptions, TopicId, WhenFull};
 
 use crate::app::{App, Apps as _, ECHO, cluster, forwarding, id, member, ms, run};
 use crate::lifetime::flush;
@@ -84,36 +82,20 @@ fn messages_and_calls_keep_the_relay_that_either_has_found() {
     }
 }
 
-/// The call waits until its relay has given up dialling. Through that one, the message would wait as well.
+/// A relay that still dials looks like one behind which a handler is slow, and the other one may be out of reach.
 #[test]
-fn a_message_avoids_a_relay_through_which_a_call_has_got_no_response() {
+fn a_message_keeps_the_relay_of_a_call_that_has_no_response_yet() {
     let (mut cluster, nodes, _) = cluster(1, 4);
     subscribe(&mut cluster, &nodes[1..2], WhenFull::DropOldest);
     // The sender prefers a relay with a link.
     cluster.tell(nodes[0], Dest::One(id(2)), ECHO, Bytes::new()).unwrap();
-    block(&mut cluster, &[nodes[0], nodes[2]], &nodes[1..2]);
+    block(&mut cluster, &nodes[..1], &[nodes[1], nodes[3]]);
+    cluster.network.set_link(nodes[2], nodes[1], Link { latency: ms(400)..=ms(400), loss: 0.0 });
     cluster.ask(nodes[0], Dest::One(id(1)), ECHO, "call", CallOptions::new());
-    run(&mut cluster, ms(1_000));
+    run(&mut cluster, ms(700));
     cluster.tell(nodes[0], Dest::All, TOPIC, Bytes::new()).unwrap();
-    run(&mut cluster, ms(5_000));
+    run(&mut cluster, ms(5_500));
     assert_eq!(account(cluster.app(nodes[1])), (1, 0));
-}
-
-/// The last sequence numbers are repeated after a message, and without responses each repetition looks for another route.
-#[test]
-fn a_message_does_not_take_the_relay_from_calls_that_get_responses() {
-    let (mut cluster, nodes, _) = cluster(1, 3);
-    subscribe(&mut cluster, &nodes[1..2], WhenFull::DropOldest);
-    block(&mut cluster, &nodes[..1], &nodes[1..2]);
-    cluster.ask(nodes[0], Dest::One(id(1)), ECHO, "call", CallOptions::new());
-    run(&mut cluster, ms(5_000));
-    cluster.tell(nodes[0], Dest::All, TOPIC, Bytes::new()).unwrap();
-    for second in 0..30 {
-        let call = cluster.ask(nodes[0], Dest::One(id(1)), ECHO, "call", CallOptions::new());
-        run(&mut cluster, ms(1_000));
-        let reply = cluster.app(nodes[0]).reply(call);
-        assert!(matches!(reply, Some(CallEvent::Answer { .. })), "after {second} s: {reply:?}");
-    }
 }
 
 #[test]
