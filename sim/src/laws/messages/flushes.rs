@@ -235,7 +235,7 @@ pub(super) fn done(owed: &mut Owed, step: &MessageStep<'_>) -> Result<(), String
                         let around = Parties::Around(by.member);
                         let leave = step.fault_among(&[Exemption::Leave], around, debt.item.at);
                         let has_returned = step.running.iter().any(|other| {
-                            step.views.was_dead(from.member, other.member, debt.item.at - RETURN_TIME)
+                            step.views.has_returned(from.member, other.member, debt.item.at - RETURN_TIME)
                         });
                         let has_new_routes = leave.is_some() || has_returned;
                         step.fault(around, debt.item.at)
