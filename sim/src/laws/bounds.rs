@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use swim_core::{DropReason, Event, Fact, Instant, REGISTERS_MAX, Stats};
+use swim_core::{DropReason, Event, Fact, Instant, REGISTERS_MAX, Stats, Transmit};
 
 use super::step::{Attacker, Input, NodeStep};
 use super::wire::WireMessage;
@@ -139,6 +139,8 @@ const EXIT_CHECKS_MAX: usize = 32;
 const HINTS_MAX: usize = 16;
 /// Streams to other seeds that a node aborts once one seed has responded.
 const OTHER_SEEDS: usize = 2;
+/// Addresses that a joining node dials at once to find the cluster, if it has only reached members that are joining, too.
+const SEARCHED_MAX: usize = 16;
 
 /// B11: a node answers one input with a bounded number of outputs.
 pub(super) fn outputs_for_one_input_are_bounded(step: &NodeStep<'_>) -> Result<(), String> {
@@ -148,10 +150,11 @@ pub(super) fn outputs_for_one_input_are_bounded(step: &NodeStep<'_>) -> Result<(
     }
     let helpers = usize::from(step.config.indirect_probes);
     let fanout = usize::from(step.config.gossip_fanout);
+    let dials = step.sent.iter().filter(|it| matches!(it.transmit, Transmit::Connect { .. })).count();
     let bound = match step.input {
         Input::Datagram => (2 + helpers).max(SYNC_RESPONSES_MAX),
         // For each member with a new address the node verifies the old one.
-        Input::Stream => 2 + helpers + step.table.len() + OTHER_SEEDS,
+        Input::Stream => 2 + helpers + step.table.len() + OTHER_SEEDS + dials.min(SEARCHED_MAX),
         // A probe, its indirect probes, a gossip round and a few seeds may be due together.
         Input::Start | Input::Timeout | Input::Command => 2 + helpers + fanout + 3,
     };
