@@ -22,6 +22,8 @@ pub(crate) const UNCERTAIN: &str = "uncertain";
 pub(crate) const LONGEST: Duration = Duration::from_secs(120);
 /// Time between the leave of a node and the end of its process, unless its host is too slow.
 const EXIT: Duration = Duration::from_secs(4);
+/// Maximum time for which a leave waits until another member has the recent writes.
+const HANDOFF: Duration = Duration::from_secs(5);
 
 /// Records a run from the first command that a node receives. Clones share their state.
 #[derive(Clone, Default)]
@@ -38,6 +40,7 @@ pub(crate) struct Observation {
     changes: BTreeMap<String, BTreeMap<Duration, String>>,
     starts: BTreeMap<NodeId, u32>,
     leaves: Vec<(NodeId, Duration)>,
+    last_commands: BTreeMap<NodeId, Instant>,
     pub(crate) totals: BTreeMap<&'static str, u64>,
 }
 
@@ -217,13 +220,18 @@ impl Checker<Node> for Observer {
         if matches!(step.call, Call::Start | Call::Command) {
             observation.node(now, id, step.machine);
         }
+        if matches!(step.call, Call::Command) {
+            observation.last_commands.insert(id, now);
+        }
         let states = observation.changes.get(&id.to_string()).and_then(|states| states.values().last());
         if local.state() != State::Alive && states.is_none_or(|state| state != "leaves") {
             if matches!(step.call, Call::Command) {
                 observation.set(now, &id.to_string(), "leaves".into());
                 observation.leaves.push((id, observation.time(now)));
             } else {
-                observation.set(now, UNCERTAIN, "eviction".into());
+                // Or a leave that has waited for its handoff, which shows nothing at the time of its command.
+                let command = observation.last_commands.get(&id).filter(|&&at| now.since(at) <= HANDOFF);
+                observation.set(command.copied().unwrap_or(now), UNCERTAIN, "eviction".into());
             }
         }
         observation.symptom("deaf-applications", !step.listening);
