@@ -10,10 +10,11 @@ fn each_command_succeeds() {
     let folder = folder("manual");
     fs::write(folder.join("mine.txt"), blocks::code("simulator/scenario")).unwrap();
     let scripts = blocks::all().iter().filter(|block| block.language == "sh");
-    let lines = scripts.flat_map(|block| block.code.lines());
-    let commands = lines.filter_map(|line| line.strip_prefix("cargo run ")?.split_once(" -p sim -- "));
+    let lines =
+        scripts.flat_map(|block| block.code.lines()).chain(include_str!("../../../CONTRIBUTING.md").lines());
+    let commands = lines.filter_map(|line| line.strip_prefix("cargo run")?.split_once(" -p sim -- "));
     for (_, command) in commands {
-        let command = command.split(['#', '>']).next().unwrap_or_default().replace("0..500", "0..5");
+        let command = command.split(['#', '>']).next().unwrap_or_default();
         let mut args: Vec<&str> = command.split_whitespace().collect();
         // These take minutes, so only their arguments are checked. Other tests run them at a smaller size.
         if ["compare", "table", "quality", "bench"].contains(&args[0]) {
