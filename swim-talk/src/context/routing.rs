@@ -255,7 +255,12 @@ impl Context {
         if own.is_empty() && !others.is_empty() {
             // The member was only the relay.
             for receiver in others {
-                if from != self.id || self.relay(receiver, member, hops + 1, &message).is_err() {
+                let sent = if from == self.id {
+                    self.relay(receiver, member, hops + 1, &message)
+                } else {
+                    self.pass_on(receiver, Some(member), (from, hops + 1), &message)
+                };
+                if sent.is_err() {
                     self.give_up(receiver, payload.cargo);
                 }
             }
@@ -269,7 +274,7 @@ impl Context {
         let sent = if from == self.id && !own.is_empty() {
             self.relay(member, member, hops + 1, &message)
         } else {
-            self.pass_on(member, (from, hops), &message)
+            self.pass_on(member, None, (from, hops), &message)
         };
         if sent.is_err() {
             self.give_up(member, payload.cargo);
@@ -278,9 +283,12 @@ impl Context {
 
     /// Lets a relay deliver a message of another member, whose receiver this one cannot reach. Its author never learns of that,
     /// and would keep choosing this member.
+    ///
+    /// `failed` is a relay that this member could not reach either. Each attempt counts as a hop, which bounds their number.
     fn pass_on(
         &mut self,
         to: MemberId,
+        failed: Option<MemberId>,
         (author, hops): (MemberId, u8),
         payload: &Payload,
     ) -> Result<(), SendError> {
@@ -293,11 +301,16 @@ impl Context {
         let members = self.node.members().map(|member| member.name().id());
         let candidates =
             members.filter(|&member| member != to && member != author && self.is_forwarder(member));
-        // Rendezvous hashing: all messages take the same relay, so they keep their order.
+        // Rendezvous hashing: all messages try the same relays in the same order, so none overtakes another.
         let salt = mix(number(&self.id)) ^ number(&to);
-        let relay =
-            candidates.min_by_key(|member| mix(salt ^ number(member))).ok_or(SendError::Unreachable)?;
-        self.push_on_lane(relay, lane_of(payload), self.wrap(author, hops, &[to], payload.encode()))
+        let rank = |member: &MemberId| mix(salt ^ number(member));
+        let untried = candidates.filter(|member| failed.is_none_or(|failed| rank(member) > rank(&failed)));
+        let relay = untried.min_by_key(rank).ok_or(SendError::Unreachable)?;
+        match self.push_on_lane(relay, lane_of(payload), self.wrap(author, hops, &[to], payload.encode())) {
+            // Its dials have failed a moment ago.
+            Err(SendError::Unreachable) => self.pass_on(to, Some(relay), (author, hops + 1), payload),
+            sent => sent,
+        }
     }
 
     fn give_up(&mut self, member: MemberId, cargo: Cargo) {
@@ -358,7 +371,7 @@ impl Context {
             let Err(error) = sent else { continue };
             // A wrapped message takes no relay, but the copy for the first member alone can.
             let resent = match error {
-                SendError::Unreachable if !is_own => self.pass_on(first, (author, hops + 1), payload),
+                SendError::Unreachable if !is_own => self.pass_on(first, None, (author, hops + 1), payload),
                 SendError::Unreachable if !others.is_empty() => {
                     self.send(first, lane_of(payload), payload.clone())
                 }

@@ -232,6 +232,25 @@ fn a_relay_that_cannot_connect_to_the_receiver_passes_the_messages_on() {
     }
 }
 
+/// Only one member reaches the receiver, and the first relay does not reach the third candidate.
+#[test]
+fn a_relay_that_cannot_connect_to_the_next_one_tries_another() {
+    for (unreached, gap) in [(3, 300), (4, 300), (3, 20), (4, 20)] {
+        let (mut cluster, nodes, _) = cluster(1, 5);
+        subscribe(&mut cluster, &nodes[1..2], WhenFull::Wait);
+        // The sender has no other relay.
+        block(&mut cluster, &[nodes[0]], &[nodes[1], nodes[3], nodes[4]]);
+        block(&mut cluster, &[nodes[2]], &[nodes[1], nodes[unreached]]);
+        cluster.tell(nodes[0], Dest::One(id(2)), ECHO, Bytes::new()).unwrap();
+        for _ in 0..50 {
+            cluster.tell(nodes[0], Dest::All, TOPIC, Bytes::new()).unwrap();
+            run(&mut cluster, ms(gap));
+        }
+        run(&mut cluster, ms(30_000));
+        assert_eq!(account(cluster.app(nodes[1])), (50, 0), "without m{unreached}, every {gap} ms");
+    }
+}
+
 #[test]
 fn a_forwarded_message_arrives_although_a_forwarder_cannot_connect() {
     let to = Dest::matching(&|_| true);
