@@ -156,6 +156,26 @@ fn a_publisher_without_a_relay_does_not_wait_for_messages_that_it_has_given_up()
     assert_eq!(cluster.tell(nodes[0], Dest::All, TOPIC, vec![0; 100_000].into()), Ok(1));
 }
 
+/// The first report of what was read waits for the dials. Those that follow their failure at once are not queued.
+#[test]
+fn a_subscriber_counts_the_reports_that_it_cannot_send() {
+    let (mut cluster, nodes, _) = cluster(1, 2);
+    subscribe(&mut cluster, &nodes[1..], WhenFull::Wait);
+    cluster.with(nodes[1], |app, _| app.reads = false);
+    while cluster.tell(nodes[0], Dest::All, TOPIC, vec![0; 10_000].into()).is_ok() {}
+    // Until the links are closed as idle.
+    run(&mut cluster, ms(65_000));
+    block(&mut cluster, &nodes[..1], &nodes[1..]);
+    let unsent = |cluster: &Cluster<App>| cluster.app(nodes[1]).talk.stats().protocol_messages_unsent;
+    assert_eq!(unsent(&cluster), 0);
+    let inbox = *cluster.app(nodes[1]).inboxes.last().unwrap();
+    for _ in 0..100 {
+        cluster.with(nodes[1], |app, now| app.talk.next_delivery(now, inbox));
+        run(&mut cluster, ms(80));
+    }
+    assert!(unsent(&cluster) > 0);
+}
+
 #[test]
 fn the_queues_of_several_members_fit_that_of_their_relay() {
     let (mut cluster, nodes, _) = cluster(1, 7);
