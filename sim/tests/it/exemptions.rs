@@ -199,7 +199,7 @@ fn reproduction(issue: Exemption) -> (&'static str, &'static str) {
         ),
         Exemption::LostForward => (
             "count",
-            "cluster 4 with max_direct 2\nrun 10 s\npublish n2\nrun 1 s\nrestart n3\npublish n2\nflush n2\nfinish n2\n\
+            "cluster 4 with max_direct 2\nrun 10 s\npublish n2\nrun 500 ms\npublish n2\nreset n0\nflush n2\nfinish n2\n\
              expect recovery",
         ),
         Exemption::OvertakenForward => (
