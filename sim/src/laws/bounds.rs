@@ -150,11 +150,11 @@ pub(super) fn outputs_for_one_input_are_bounded(step: &NodeStep<'_>) -> Result<(
     }
     let helpers = usize::from(step.config.indirect_probes);
     let fanout = usize::from(step.config.gossip_fanout);
-    let dials = step.sent.iter().filter(|it| matches!(it.transmit, Transmit::Connect { .. })).count();
+    let dials = || step.sent.iter().filter(|it| matches!(it.transmit, Transmit::Connect { .. })).count();
     let bound = match step.input {
         Input::Datagram => (2 + helpers).max(SYNC_RESPONSES_MAX),
         // For each member with a new address the node verifies the old one.
-        Input::Stream => 2 + helpers + step.table.len() + OTHER_SEEDS + dials.min(SEARCHED_MAX),
+        Input::Stream => 2 + helpers + step.table.len() + OTHER_SEEDS + dials().min(SEARCHED_MAX),
         // A probe, its indirect probes, a gossip round and a few seeds may be due together.
         Input::Start | Input::Timeout | Input::Command => 2 + helpers + fanout + 3,
     };

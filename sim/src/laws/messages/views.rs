@@ -115,7 +115,7 @@ impl Views {
     /// Whether the observer has considered the subject dead at any time from `since` on.
     pub(super) fn was_dead(&self, observer: u32, subject: u32, since: Instant) -> bool {
         let Some(view) = self.all.get(&(observer, subject)) else { return false };
-        view.state == State::Dead || self.has_returned(observer, subject, since)
+        view.state == State::Dead || view.dead_until >= Some(since)
     }
 
     /// Whether the observer has ceased to consider the subject dead at any time from `since` on.
