@@ -8,7 +8,7 @@ use std::ops::Range;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::process::ExitCode;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 
 use applications::history::History;
 use rayon::prelude::*;
@@ -40,10 +40,10 @@ usage: tests/compare/run [--strict] [--tolerate=N] COMMAND SEEDS...    for examp
   itself        days with the last release beside itself, which checks the tolerance
 
   --strict      requires the same outcomes, at the same times, and the same bytes on the network
-  --tolerate=N  succeeds with up to N worse seeds, which it still prints
+  --tolerate=N  succeeds with up to N worse seeds, which it still prints; a panic always fails
 
-A single seed also prints the figures of its first run, and writes its histories to target/compare. The exit code is 1 if a
-seed is worse than with the last release, or with --strict if it differs.";
+A single seed also prints the figures of its first run, and writes its histories to target/compare. The exit code is 1 if more
+seeds than tolerated are worse than with the last release, or with --strict if they differ.";
 
 struct Release {
     version: &'static str,
@@ -108,9 +108,13 @@ fn main() -> ExitCode {
     let (verdict, flag) = if mode == Mode::Strict { ("different", "--strict ") } else { ("worse", "") };
     let command = &args[0];
     let done = AtomicU64::new(0);
+    let has_panicked = AtomicBool::new(false);
     let fails = |&seed: &u64| {
         let lines = catch_unwind(AssertUnwindSafe(|| compare(seed)));
-        let lines = lines.unwrap_or_else(|_| vec!["a run has panicked".into()]);
+        let lines = lines.unwrap_or_else(|_| {
+            has_panicked.store(true, Relaxed);
+            vec!["a run has panicked".into()]
+        });
         if !lines.is_empty() {
             println!("{verdict}: tests/compare/run {flag}{command} {seed}\n  {}", lines.join("\n  "));
         }
@@ -122,7 +126,7 @@ fn main() -> ExitCode {
     };
     let failed = seeds.into_iter().par_bridge().filter(fails).count();
     println!("{command}: {failed} of {count} seeds are {verdict}");
-    if failed <= tolerated { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+    if failed <= tolerated && !has_panicked.into_inner() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
 fn parse_seeds(text: &str) -> Option<Range<u64>> {
