@@ -5,7 +5,7 @@ use sim::{Cluster, Link, NodeId};
 use swim_talk::{Bytes, CallOptions, Delivery, Dest, SendError, SubscribeOptions, TopicId, WhenFull};
 
 use crate::app::{App, Apps as _, ECHO, cluster, forwarding, id, member, ms, run};
-use crate::lifetime::flush;
+use crate::lifetime::{flush, leave};
 
 const TOPIC: TopicId = TopicId::new("test/relays", "raw");
 
@@ -268,6 +268,19 @@ fn a_relay_that_cannot_connect_to_the_next_one_tries_another() {
         }
         run(&mut cluster, ms(30_000));
         assert_eq!(account(cluster.app(nodes[1])), (50, 0), "without m{unreached}, every {gap} ms");
+    }
+}
+
+/// The leave begins after the dials to the receiver have failed.
+#[test]
+fn a_relay_that_reaches_no_other_one_leaves_without_an_error() {
+    for delay in (8_000..=15_000).step_by(1_000) {
+        let (mut cluster, nodes, _) = cluster(1, 5);
+        block(&mut cluster, &[nodes[0], nodes[2]], &[nodes[1], nodes[3], nodes[4]]);
+        cluster.tell(nodes[0], Dest::One(id(2)), ECHO, Bytes::new()).unwrap();
+        cluster.tell(nodes[0], Dest::One(id(1)), TOPIC, Bytes::new()).unwrap();
+        run(&mut cluster, ms(delay));
+        assert_eq!(leave(&mut cluster, nodes[2], None).1, None, "after {delay} ms");
     }
 }
 
