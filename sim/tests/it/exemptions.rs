@@ -176,6 +176,16 @@ fn a_message_that_waits_for_the_join_is_not_owed_to_a_member_without_known_topic
     assert_eq!(scenario.run(9_600_140, Vec::new(), Vec::new(), &mut |_| {}).explanation, None);
 }
 
+/// The others find `n0` after its seeds have refused it. It sends while one of those responds to a later attempt.
+#[test]
+fn a_member_that_others_have_found_sends_as_one_that_has_joined() {
+    let text = "cluster 4 with links loss 6 %\nat 0 s tell n0 -> everyone 3 every 15 ms\nrun 10 s\nflush n0\nrun 5 s";
+    let scenario = Scenario::parse("test", text, None).expect("a valid scenario");
+    for seed in 0..8 {
+        assert_eq!(scenario.run(seed, Vec::new(), Vec::new(), &mut |_| {}).explanation, None, "seed {seed}");
+    }
+}
+
 #[test]
 fn a_new_member_fetches_an_old_write_in_time() {
     let start = "cluster 2 with watches\nat 0 ms store everyone";

@@ -203,7 +203,8 @@ impl Program {
 
     /// Notes that a message, a broadcast or a write was accepted before the join.
     pub(super) fn note_if_alone(&mut self, number: u64) {
-        if matches!(self.talk.node().join_status(), JoinStatus::Joining { .. } | JoinStatus::Failed(_)) {
+        // Not the node's status, which is `Joining` again while a late seed responds to a member that others have found.
+        if self.talk.is_joining() || matches!(self.talk.node().join_status(), JoinStatus::Failed(_)) {
             self.note(Note::Early { number });
         }
     }
