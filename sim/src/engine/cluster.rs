@@ -172,6 +172,7 @@ impl<M: Machine> Cluster<M> {
         slot.host.busy_until = Instant::ZERO;
         let machine = slot.machine.take();
         if machine.is_some() {
+            slot.stops.push(now);
             notify(&mut self.checkers, now, &Notice::Crashed(node));
         }
         // The kernel of a crashed node refuses new streams; everything else is lost.

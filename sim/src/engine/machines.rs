@@ -65,6 +65,8 @@ pub(crate) struct Slot<M> {
     pub(crate) machine: Option<M>,
     /// Number of machines that have run here.
     pub(crate) starts: u64,
+    /// Times at which they have stopped.
+    pub(crate) stops: Vec<Instant>,
     /// The valid wake-up; others in the calendar are outdated.
     pub(crate) wake: Option<Wake>,
     /// Whether the application takes events.
@@ -177,6 +179,7 @@ impl<M> Machines<M> {
             more_addrs: Vec::new(),
             machine: None,
             starts: 0,
+            stops: Vec::new(),
             wake: None,
             listening: true,
             has_ended: false,

@@ -48,6 +48,14 @@ fn the_death_of_an_earlier_process_is_not_false_after_a_restart() {
 }
 
 #[test]
+fn a_false_death_stays_false_after_a_restart() {
+    let text = "cluster 5\nrun 10 s\nisolate n2 for 10 s\nbounce n1, n2 down 500 ms every 40 s\nrun 60 s\n\
+                expect no false deaths";
+    let (transcript, ending) = parse(text).transcript(1);
+    assert!(ending.failure.is_some() && transcript.contains("has declared dead n2"), "{transcript}");
+}
+
+#[test]
 fn an_unplugged_node_returns_only_after_a_repair() {
     holds(
         "vanish n2\nexpect n0, n1 believe n2 dead within 30 s\nrestart n2\nrun 5 s\n\

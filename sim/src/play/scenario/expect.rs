@@ -1,16 +1,17 @@
 //! Conditions that must hold, and when.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use swim_core::{Fact, Instant, Name, Node, State};
+use swim_core::{Epoch, Event, Fact, Instant, Name, Node, State};
 
 use super::command::{Belief, Condition, FalsePositive, Timing};
 use super::format::NodeSet;
 use super::play::{Stage, node_of};
 use super::{messages, progress, recovery, report};
-use crate::NodeId;
 use crate::world::Participant;
 use crate::world::agreement::{Group, state_name};
+use crate::{Happened, NodeId};
 
 /// Interval between two checks of a condition.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
@@ -174,6 +175,19 @@ fn for_each_pair(
     Ok(())
 }
 
+/// Returns the start and the first epoch of each process of each node, which reports itself as its first member.
+fn starts(events: &[Happened<Event>]) -> BTreeMap<NodeId, Vec<(Instant, Epoch)>> {
+    let mut starts = BTreeMap::<_, Vec<_>>::new();
+    for happened in events {
+        if let Fact::Joined { member, .. } = &happened.event.fact
+            && node_of(member.name.as_str()) == Some(happened.node)
+        {
+            starts.entry(happened.node).or_default().push((happened.at, member.epoch));
+        }
+    }
+    starts
+}
+
 fn no_false_positive(
     stage: &Stage<impl Participant>,
     since: Instant,
@@ -181,6 +195,7 @@ fn no_false_positive(
     except: &NodeSet,
 ) -> Result<(), String> {
     let events = stage.world.cluster.events();
+    let starts = starts(events);
     for happened in &events[events.partition_point(|happened| happened.at < since)..] {
         let (member, verb) = match (kind, &happened.event.fact) {
             (FalsePositive::Suspicion, Fact::Suspected { member, .. }) => (member, "suspected"),
@@ -188,9 +203,14 @@ fn no_false_positive(
             _ => continue,
         };
         let Some(subject) = node_of(member.name.as_str()) else { continue };
-        // An earlier process has really ended.
-        let runs = stage.member(subject).is_some_and(|it| it.local().epoch() <= member.epoch);
-        if runs && !except.has(subject) && !except.has(happened.node) {
+        if stage.member(subject).is_none() || except.has(subject) || except.has(happened.node) {
+            continue;
+        }
+        let mut starts = starts.get(&subject).into_iter().flatten();
+        let started = starts.rfind(|&&(_, epoch)| epoch <= member.epoch).map_or(Instant::ZERO, |&(at, _)| at);
+        let stops = &stage.world.cluster.machines().slot(subject).stops;
+        // The verdict is true if that process had ended by then.
+        if !stops.iter().any(|&at| started < at && at <= happened.at) {
             let after = report::time(happened.at.since(since));
             return Err(format!("{} has {verb} {subject}, which runs, after {after}", happened.node));
         }
