@@ -141,7 +141,9 @@ fn compare_applications(seed: u64, mode: Mode, prints_figures: bool) -> Vec<Stri
         Runs::new(release.version, move |run| {
             let plan =
                 applications::Plan { schedule: seed.wrapping_add(run), ..applications::Plan::draw(seed) };
-            history::measure(&plan, &(release.play_application)(&plan))
+            let history = (release.play_application)(&plan);
+            assert!(history.panic.is_none() || release.version != TODAY.version, "{:?}", history.panic);
+            history::measure(&plan, &history)
         })
     });
     compare_runs(runs, applications::Plan::draw(seed).to_string(), mode, prints_figures)
