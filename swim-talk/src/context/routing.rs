@@ -257,11 +257,8 @@ impl Context {
             for receiver in others {
                 let sent = if from == self.id {
                     self.relay(receiver, member, hops + 1, &message)
-                } else if self.is_running() {
-                    self.pass_on(receiver, Some(member), (from, hops + 1), &message)
                 } else {
-                    // A leave does not have the time for the dials to another relay, and would fail.
-                    Err(SendError::Unreachable)
+                    self.pass_on(receiver, Some(member), (from, hops + 1), &message)
                 };
                 if sent.is_err() {
                     self.give_up(receiver, payload.cargo);

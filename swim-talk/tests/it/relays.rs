@@ -271,16 +271,20 @@ fn a_relay_that_cannot_connect_to_the_next_one_tries_another() {
     }
 }
 
-/// The leave begins after the dials to the receiver have failed.
+/// The leave begins while the relay dials a member that it cannot reach.
 #[test]
-fn a_relay_that_reaches_no_other_one_leaves_without_an_error() {
-    for delay in (8_000..=15_000).step_by(1_000) {
+fn a_relay_that_leaves_still_tries_another() {
+    for (delay, within) in [(8_000, None), (10_000, None), (4_000, Some(ms(30_000)))] {
         let (mut cluster, nodes, _) = cluster(1, 5);
-        block(&mut cluster, &[nodes[0], nodes[2]], &[nodes[1], nodes[3], nodes[4]]);
+        subscribe(&mut cluster, &nodes[1..2], WhenFull::Wait);
+        block(&mut cluster, &[nodes[0]], &[nodes[1], nodes[3], nodes[4]]);
+        block(&mut cluster, &[nodes[2]], &[nodes[1], nodes[4]]);
         cluster.tell(nodes[0], Dest::One(id(2)), ECHO, Bytes::new()).unwrap();
-        cluster.tell(nodes[0], Dest::One(id(1)), TOPIC, Bytes::new()).unwrap();
+        cluster.tell(nodes[0], Dest::All, TOPIC, Bytes::new()).unwrap();
         run(&mut cluster, ms(delay));
-        assert_eq!(leave(&mut cluster, nodes[2], None).1, None, "after {delay} ms");
+        assert_eq!(leave(&mut cluster, nodes[2], within).1, None, "after {delay} ms");
+        run(&mut cluster, ms(40_000));
+        assert_eq!(account(cluster.app(nodes[1])), (1, 0), "after {delay} ms");
     }
 }
 
