@@ -65,7 +65,7 @@ pub(crate) struct Slot<M> {
     pub(crate) machine: Option<M>,
     /// Number of machines that have run here.
     pub(crate) starts: u64,
-    /// Times at which they have stopped.
+    /// Times at which they have ended by themselves, or were stopped.
     pub(crate) stops: Vec<Instant>,
     /// The valid wake-up; others in the calendar are outdated.
     pub(crate) wake: Option<Wake>,

@@ -56,6 +56,14 @@ fn a_false_death_stays_false_after_a_restart() {
 }
 
 #[test]
+fn the_suspicion_of_a_process_that_has_left_is_not_false_after_a_restart() {
+    let text = "cluster 5 with leave_timeout 100 ms\nrun 10 s\nisolate n2 for 20 s\nleave n2\n\
+                bounce n1, n2 down 500 ms every 30 s\nexpect no false suspicions";
+    let (transcript, ending) = parse(text).transcript(1);
+    assert!(ending.failure.is_none(), "{transcript}");
+}
+
+#[test]
 fn an_unplugged_node_returns_only_after_a_repair() {
     holds(
         "vanish n2\nexpect n0, n1 believe n2 dead within 30 s\nrestart n2\nrun 5 s\n\

@@ -144,6 +144,7 @@ impl<M: Machine> Cluster<M> {
         let Some(deadline) = machine.poll_timeout() else {
             // A driver ends a machine without a deadline, and drops its streams.
             if !mem::replace(&mut slot.has_ended, true) {
+                slot.stops.push(now);
                 self.streams.crash(now, node, &mut self.network);
                 self.schedule_streams();
             }
