@@ -195,6 +195,16 @@ fn a_new_member_fetches_an_old_write_in_time() {
     );
 }
 
+/// The responses to the dials of `n5` go to its old address, so `n0` relays its calls.
+#[test]
+fn a_request_may_be_lost_with_its_relay() {
+    let text = "cluster 6 with links loss 1 %\nrun 2 s\nat 0 ms ask n5 -> n4\nat 4 ms readdress n5\n\
+                at 4 s ask n5 -> n4\nat 0 s bounce n0 down 0 s\nrun 10 s";
+    let outcome = run(text);
+    assert_eq!(outcome.explanation, None);
+    assert!(outcome.judgements.needed("begun", Exemption::Crash) > 0);
+}
+
 /// Returns the law that a known issue violates, and a scenario in which it does so for some seed.
 fn reproduction(issue: Exemption) -> (&'static str, &'static str) {
     match issue {
