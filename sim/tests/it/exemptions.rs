@@ -205,6 +205,18 @@ fn a_request_may_be_lost_with_its_relay() {
     assert!(outcome.judgements.needed("begun", Exemption::Crash) > 0);
 }
 
+#[depth::large_test]
+fn a_forwarded_message_may_be_overtaken_when_a_receiver_joins() {
+    let text = "cluster 4 with seed 77002194, max_direct 2, links loss 8 %\n\
+                at 160.945 s leave n1 with a job of 0 ms down 126 ms\n\
+                at 161.16 s tell everyone -> everyone 70 every 105 ms\nexpect recovery";
+    let scenario = Scenario::parse("test", text, None).expect("a valid scenario");
+    let outcome = scenario.run(77_002_194, Vec::new(), Vec::new(), &mut |_| {});
+    assert_eq!(outcome.explanation, None, "seed 77002194");
+    assert_eq!(outcome.judgements.needed("done", Exemption::StalledForward), 0, "seed 77002194");
+    assert!(outcome.judgements.needed("done", Exemption::OvertakenForward) > 0, "seed 77002194");
+}
+
 /// Returns the law that a known issue violates, and a scenario in which it does so for some seed.
 fn reproduction(issue: Exemption) -> (&'static str, &'static str) {
     match issue {
@@ -246,6 +258,11 @@ fn reproduction(issue: Exemption) -> (&'static str, &'static str) {
             "wait",
             "cluster 2 with inbox waits, links 20 ms\nrun 10 s\nreaddress n1\ntell n0 -> everyone 80 of 100 B every 100 ms\n\
              run 20 s",
+        ),
+        Exemption::StalledForward => (
+            "done",
+            "cluster 5 with max_direct 2\nat 0 s publish n1\nat 1 s publish n1\nat 0 s partition n3 | n4 for 2 s\n\
+             expect recovery",
         ),
         _ => panic!("the known issue {} needs a scenario here", issue.name()),
     }

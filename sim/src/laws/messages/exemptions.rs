@@ -299,7 +299,7 @@ exemptions! {
         manual: "known-issues.md", "A subscriber gets no `Missed` for a message that is lost with its forwarder or relay, if the sender leaves right afterwards.",
     }
     OvertakenForward = "overtaken-forward" {
-        cause: "A member has left since the message was sent through a forwarder, or has returned within 30 s before.",
+        cause: "A member has joined or left since the message was sent through a forwarder, or has returned within 30 s before.",
         end: "It covers only that message.",
         reason: "Later messages take other forwarders, and the reader drops one that they have overtaken.",
         manual: "known-issues.md", "If the receivers of a forwarded message change, or one has just returned, a later one can overtake and displace it.",
@@ -339,6 +339,12 @@ exemptions! {
         end: "It covers only what was sent until a second after that.",
         reason: "The sender gives up on its queue before it learns the new address.",
         manual: "known-issues.md", "A sender gives up after three refused dials, even if its receiver has only changed its address.",
+    }
+    StalledForward = "stalled-forward" {
+        cause: "A partition, a move, a black hole, a slow host or packet loss may have stalled a connection since a message was sent through a forwarder.",
+        end: "It covers only that message.",
+        reason: "Its sequence number arrives by another route. The reader waits only while its connections are busy, and then drops the message.",
+        manual: "known-issues.md", "A forwarded message can be dropped if its route stalls for a second.",
     }
 }
 

@@ -191,6 +191,9 @@ impl Debt {
 
 /// The exemptions under which the notes of a program do not show what has arrived in its inboxes.
 const UNREAD: &[Exemption] = &[Exemption::SlowReader, Exemption::FullInbox];
+/// The faults that can keep a connection from delivering for seconds, without breaking it.
+const STALLS: &[Exemption] =
+    &[Exemption::Cut, Exemption::Move, Exemption::BlackHole, Exemption::SlowHost, Exemption::Loss];
 
 /// If a flush or a leave succeeds, all that the member has sent or written has arrived at each receiver that lives. What
 /// travels through others arrives later, unless there is a fault.
@@ -237,9 +240,15 @@ pub(super) fn done(owed: &mut Owed, step: &MessageStep<'_>) -> Result<(), String
                         let has_returned = step.running.iter().any(|other| {
                             step.views.has_returned(from.member, other.member, debt.item.at - RETURN_TIME)
                         });
-                        let has_new_routes = leave.is_some() || has_returned;
+                        let has_joined = step
+                            .running
+                            .iter()
+                            .any(|&other| step.views.alive_since(from.member, other) > Some(debt.item.at));
+                        let has_new_routes = leave.is_some() || has_joined || has_returned;
+                        let stall = step.fault_among(STALLS, around, debt.item.at);
                         step.fault(around, debt.item.at)
                             .or(has_new_routes.then_some(Exemption::OvertakenForward))
+                            .or(stall.and(Some(Exemption::StalledForward)))
                     };
                     step.demand(false, exemption, || {
                         format!("lacks message {number} of {from}, which has found that all has arrived")
