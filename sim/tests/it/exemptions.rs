@@ -217,6 +217,40 @@ fn a_forwarded_message_may_be_overtaken_when_a_receiver_joins() {
     assert!(outcome.judgements.needed("done", Exemption::OvertakenForward) > 0, "seed 77002194");
 }
 
+#[depth::large_test]
+fn a_slow_route_may_drop_a_forwarded_message() {
+    let outcome =
+        run("cluster 5 with max_direct 2\nrun 10 s\npublish n1\nrun 1 s\nthrottle 32 KB for 100 s\n\
+                       publish n1 1 of 1 MB\nrun 300 s\nexpect recovery");
+    assert_eq!(outcome.explanation, None);
+    assert!(outcome.judgements.needed("done", Exemption::StalledForward) > 0);
+}
+
+/// The forwarder has filled its queues with its own messages. `n3` has not heard of the series, so it reports no loss.
+#[depth::large_test]
+fn a_forwarder_with_a_full_queue_may_drop_a_message() {
+    let text = "cluster 8 with seed 77004180, max_direct 2, inbox coalesces, inbox coalesces, inbox coalesces, watches, \
+                links 1 ms loss 8 %\nrun 10 s\nat 53.569 s tell everyone -> everyone 138 of 8 B every 21 ms\n\
+                at 53.569 s publish n5 2 of 338679 B on 6 topics\nat 53.569 s publish n4 2 of 283522 B on 8 topics\n\
+                at 53.569 s publish n1 7 of 92564 B on 2 topics\nat 53.673 s publish n6 27 of 8 B on 8 topics\n\
+                at 53.673 s publish n0 145 of 2475 B on 7 topics\nat 53.673 s publish n6 11 of 636 B on 1 topics\n\
+                at 64.086 s tell everyone -> everyone 124 of 8 B every 24 ms\nexpect recovery";
+    let scenario = Scenario::parse("test", text, None).expect("a valid scenario");
+    let outcome = scenario.run(77_004_180, Vec::new(), Vec::new(), &mut |_| {});
+    assert_eq!(outcome.explanation, None, "seed 77004180");
+    assert!(outcome.judgements.needed("done", Exemption::FullQueue) > 0, "seed 77004180");
+}
+
+/// A later join would count as `overtaken-forward`, which comes first.
+#[depth::large_test]
+fn a_join_exempts_no_forwarded_message_that_was_missed_before() {
+    let outcome = run("cluster 5 with max_direct 2\nat 0 s publish n1\nat 1 s publish n1\n\
+                       at 0 s partition n3 | n4 for 2 s\nrun 60 s\nadd 1\nrun 10 s\nexpect recovery");
+    assert_eq!(outcome.explanation, None);
+    let needed = |exemption| outcome.judgements.needed("done", exemption);
+    assert_eq!([Exemption::StalledForward, Exemption::OvertakenForward].map(needed), [1, 0]);
+}
+
 /// Returns the law that a known issue violates, and a scenario in which it does so for some seed.
 fn reproduction(issue: Exemption) -> (&'static str, &'static str) {
     match issue {

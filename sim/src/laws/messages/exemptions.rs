@@ -341,10 +341,10 @@ exemptions! {
         manual: "known-issues.md", "A sender gives up after three refused dials, even if its receiver has only changed its address.",
     }
     StalledForward = "stalled-forward" {
-        cause: "A partition, a move, a black hole, a slow host or packet loss may have stalled a connection since a message was sent through a forwarder.",
-        end: "It covers only that message.",
+        cause: "A partition, a move, a black hole, a slow host or link, or packet loss may have delayed a forwarded message.",
+        end: "It covers only that message, and only faults before the reader has given up on it.",
         reason: "Its sequence number arrives by another route. The reader waits only while its connections are busy, and then drops the message.",
-        manual: "known-issues.md", "A forwarded message can be dropped if its route stalls for a second.",
+        manual: "known-issues.md", "A forwarded message can be dropped if its route stalls for a second, or takes over 30 s.",
     }
 }
 

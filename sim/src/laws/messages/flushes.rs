@@ -14,6 +14,8 @@ const KNOWN_AFTER: Duration = Duration::from_secs(5);
 const RECENT_LOSS: Duration = Duration::from_secs(30);
 /// More than the time for which a member that has returned gets its messages directly, which changes the routes to the others.
 const RETURN_TIME: Duration = Duration::from_secs(30);
+/// Minimum time for which a reader waits for a forwarded message whose sequence number it knows.
+const HOLD_MIN: Duration = Duration::from_secs(1);
 /// Time for which a flush waits for a write of key-values.
 const RECENT_WRITE: Duration = Duration::from_secs(60);
 
@@ -74,6 +76,24 @@ struct Debt {
     item: Item,
     is_forwarded: bool,
     progress: Progress,
+    gap: Gap,
+}
+
+/// Whether the reader has given up on a message, by reporting a loss or by reading a later one.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Gap {
+    Unnoticed,
+    /// Has the exemption for a forwarded message as of that moment, so that no later fault counts.
+    Noticed(Option<Exemption>),
+}
+
+impl Gap {
+    fn exemption(self) -> Option<Exemption> {
+        match self {
+            Self::Unnoticed => None,
+            Self::Noticed(exemption) => exemption,
+        }
+    }
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -92,7 +112,8 @@ impl Owed {
             _ => step.running.len().max(step.views.peers(step.by.member).len() + 1) > step.max_direct,
         };
         for &reader in readers.iter().filter(|&&reader| reader != step.by) {
-            let debt = Debt { item: Item::new(kind, step.now), is_forwarded, progress: Progress::Sent };
+            let item = Item::new(kind, step.now);
+            let debt = Debt { item, is_forwarded, progress: Progress::Sent, gap: Gap::Unnoticed };
             self.all.entry((step.by, reader)).or_default().insert(number, debt);
         }
     }
@@ -116,6 +137,33 @@ impl Owed {
             for (_, debt) in debts.range_mut(first..=number) {
                 if replaces.is_none_or(|kind| kind == debt.item.kind) {
                     debt.progress = Progress::Arrived;
+                }
+            }
+        }
+    }
+
+    /// Records that the reader has read a message, and so gives up on those that it lacks just before it.
+    fn read_past(&mut self, step: &MessageStep<'_>, from: MemberRun, topic: Topic, number: u64) {
+        let Some(debts) = self.all.get_mut(&(from, step.by)) else { return };
+        let earlier = debts.range_mut(..number).rev().map(|(_, debt)| debt);
+        for debt in earlier.filter(|debt| debt.item.kind == Kind::Message(topic)) {
+            if !debt.is_awaited() {
+                break;
+            }
+            debt.notice_gap(step, from.member);
+        }
+    }
+
+    /// Records that the reader has reported a loss. That names no message, so it stands for all that are overdue.
+    fn miss(&mut self, step: &MessageStep<'_>, from: u32, topic: Topic) {
+        let path = |run| (MemberRun { member: from, run }, step.by);
+        for (&(_, reader), debts) in self.all.range_mut(path(0)..=path(u32::MAX)) {
+            if reader != step.by {
+                continue;
+            }
+            for debt in debts.values_mut().filter(|debt| debt.item.kind == Kind::Message(topic)) {
+                if debt.is_awaited() && step.now.since(debt.item.at) >= HOLD_MIN {
+                    debt.notice_gap(step, from);
                 }
             }
         }
@@ -148,6 +196,23 @@ impl Owed {
 }
 
 impl Debt {
+    fn is_awaited(&self) -> bool {
+        self.is_forwarded && self.progress != Progress::Arrived && self.gap == Gap::Unnoticed
+    }
+
+    fn notice_gap(&mut self, step: &MessageStep<'_>, from: u32) {
+        let at = self.item.at;
+        let has_joined = step.running.iter().any(|&other| step.views.alive_since(from, other) > Some(at));
+        let exemption = if has_joined {
+            Some(Exemption::OvertakenForward)
+        } else if step.fault_among(STALLS, Parties::Around(from), at).is_some() {
+            Some(Exemption::StalledForward)
+        } else {
+            None
+        };
+        self.gap = Gap::Noticed(exemption);
+    }
+
     /// Returns why a flush may succeed now without it. The reader has joined at this time.
     fn exemption(&self, step: &MessageStep<'_>, reader: MemberRun, joined: Instant) -> Option<Exemption> {
         let Item { kind, at, .. } = self.item;
@@ -191,9 +256,11 @@ impl Debt {
 
 /// The exemptions under which the notes of a program do not show what has arrived in its inboxes.
 const UNREAD: &[Exemption] = &[Exemption::SlowReader, Exemption::FullInbox];
-/// The faults that can keep a connection from delivering for seconds, without breaking it.
-const STALLS: &[Exemption] =
-    &[Exemption::Cut, Exemption::Move, Exemption::BlackHole, Exemption::SlowHost, Exemption::Loss];
+/// The faults that can delay a message on a connection for seconds, without breaking it.
+const STALLS: &[Exemption] = {
+    use Exemption::{BlackHole, Cut, Loss, Move, SlowHost, SlowLink};
+    &[Cut, Move, BlackHole, SlowHost, SlowLink, Loss]
+};
 
 /// If a flush or a leave succeeds, all that the member has sent or written has arrived at each receiver that lives. What
 /// travels through others arrives later, unless there is a fault.
@@ -213,9 +280,12 @@ pub(super) fn done(owed: &mut Owed, step: &MessageStep<'_>) -> Result<(), String
             }
             owed.arrive((from, by), number, None);
         }
-        Note::Read { from, number, .. } | Note::Heard { from, number } => {
+        Note::Read { from, topic, number, .. } => {
+            owed.read_past(step, from, topic, number);
             owed.arrive((from, by), number, None);
         }
+        Note::Missed { from, topic, .. } => owed.miss(step, from, topic),
+        Note::Heard { from, number } => owed.arrive((from, by), number, None),
         Note::Copied { of, version: Some((run, last)), .. } => {
             owed.arrive((MemberRun { member: of, run }, by), last, Some(Kind::Write));
         }
@@ -240,15 +310,10 @@ pub(super) fn done(owed: &mut Owed, step: &MessageStep<'_>) -> Result<(), String
                         let has_returned = step.running.iter().any(|other| {
                             step.views.has_returned(from.member, other.member, debt.item.at - RETURN_TIME)
                         });
-                        let has_joined = step
-                            .running
-                            .iter()
-                            .any(|&other| step.views.alive_since(from.member, other) > Some(debt.item.at));
-                        let has_new_routes = leave.is_some() || has_joined || has_returned;
-                        let stall = step.fault_among(STALLS, around, debt.item.at);
+                        let has_new_routes = leave.is_some() || has_returned;
                         step.fault(around, debt.item.at)
                             .or(has_new_routes.then_some(Exemption::OvertakenForward))
-                            .or(stall.and(Some(Exemption::StalledForward)))
+                            .or(debt.gap.exemption())
                     };
                     step.demand(false, exemption, || {
                         format!("lacks message {number} of {from}, which has found that all has arrived")

@@ -353,7 +353,7 @@ fn laws() -> Vec<MessageLaw> {
         law("turns", with_memory(stores::turns), &[], &[]),
         law("done", with_memory(flushes::done), DISCONNECTS,
             &[Crash, SlowReader, FullInbox, Relay, DeclaredDead, ReceiverGone, Forwarded, Reported, Old, StoreLimit,
-                OvertakenRelay, OvertakenForward, StalledForward]),
+                FullQueue, OvertakenRelay, OvertakenForward, StalledForward]),
         law("handoff", with_memory(flushes::handoff), &[],
             &[SlowReader, FullInbox, ReceiverGone, Reported, Old, StoreLimit, Overwritten, Alone]),
         law("flush", with_memory(flushes::flush), FAULTS,
