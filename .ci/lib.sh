@@ -109,6 +109,7 @@ as_in_readme() {
 
 # rustup fails while the other lane of the gate runs it.
 need_rust_target() { flock "$(command -v rustup)" rustup target add "$1"; }
+need_rust_component() { flock "$(command -v rustup)" rustup component add "$1"; }
 
 # need_cargo_tool NAME VERSION [CRATE…] builds cargo-NAME, unless cargo has this command. Only these crates are optimised:
 # the manifest of a tool may ask that for all its dependencies, which takes longer than any check.
