@@ -41,10 +41,12 @@ build_with_adapter() {
     local libraries=() library source
     # With these packages, the libraries are those that the tests have built already.
     cargo build -p agent -p shared-features --lib --message-format json-render-diagnostics >"$1/built.json"
-    while read -r library; do libraries+=("$library"); done < <(jq -r 'select(.target.name | IN("adapter_tokio", "tokio", "tracing_subscriber"))
-        | "--extern=\(.target.name)=\(.filenames[0])"' "$1/built.json")
+    # Each crate has its own folder, with one file for its code and one for its metadata.
+    while read -r library; do libraries+=("$library"); done < <(jq -r '.target.name as $name | .filenames[]?
+        | "-Ldependency=\(sub("/[^/]*$"; ""))",
+          (select($name | IN("adapter_tokio", "tokio", "tracing_subscriber")) | "--extern=\($name)=\(.)")' "$1/built.json")
     for source in "${@:2}"; do
-        rustc --edition 2024 -L target/debug/deps "${libraries[@]}" --out-dir "$1" "$source"
+        rustc --edition 2024 "${libraries[@]}" --out-dir "$1" "$source"
     done
 }
 

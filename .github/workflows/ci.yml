@@ -24,7 +24,7 @@ defaults:
 
 env:
   # Clippy's lints and the counts of instructions depend on the compiler.
-  RUSTUP_TOOLCHAIN: "1.95.0"
+  RUSTUP_TOOLCHAIN: "1.100.1"
 
 jobs:
   # The gate for each change. The thorough steps too for the tag of a release and on request. All groups once a week.
@@ -57,7 +57,7 @@ jobs:
     runs-on: ubuntu-latest
     timeout-minutes: 190
     container:
-      image: rust:1.95.0-bookworm
+      image: rust:1.100.1-bookworm
       options: --privileged --init
     steps:
       - uses: actions/checkout@v7
@@ -90,7 +90,7 @@ jobs:
   advisories:
     runs-on: ubuntu-latest
     timeout-minutes: 30
-    container: rust:1.95.0-bookworm
+    container: rust:1.100.1-bookworm
     steps:
       - uses: actions/checkout@v7
       - uses: mamba-org/setup-micromamba@v3
@@ -105,7 +105,7 @@ jobs:
     needs: [step, native, advisories]
     runs-on: ubuntu-latest
     timeout-minutes: 120
-    container: rust:1.95.0-bookworm
+    container: rust:1.100.1-bookworm
     steps:
       - uses: actions/checkout@v7
       - run: git config --global --add safe.directory '*'

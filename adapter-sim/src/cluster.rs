@@ -270,7 +270,6 @@ impl Cluster {
     }
 
     /// Returns all members, up or down, in the order in which they were spawned.
-    #[must_use]
     pub fn nodes(&self) -> impl ExactSizeIterator<Item = NodeId> + use<'_> {
         self.members.keys().copied()
     }

@@ -66,7 +66,6 @@ use crate::clock::Clock;
 use crate::problem::Problem;
 
 /// Runs the command in the arguments of this process.
-#[must_use]
 pub fn main() -> ExitCode {
     #[cfg(unix)]
     if let Some(code) = commands::lock::guard::run_if_requested() {

@@ -106,8 +106,9 @@ impl Actions {
         // The standard error output may be blocked, too, so a thread writes to it.
         let (finish, finished) = mpsc::channel();
         let _ = spawn_thread("swim-end", move || {
-            Problem::failed("the node has left, but nothing reads its output: the last lines are lost")
-                .report();
+            let _ =
+                Problem::failed("the node has left, but nothing reads its output: the last lines are lost")
+                    .report();
             let _ = finish.send(());
         });
         let _ = finished.recv_timeout(ERROR_TIMEOUT);

@@ -137,7 +137,6 @@ enum Command {
 }
 
 /// Runs the program with the arguments of the process.
-#[must_use]
 pub fn run() -> ExitCode {
     match Cli::parse().command {
         Command::Repeat { library, case, members, rounds } => {

@@ -240,6 +240,7 @@ macro_rules! system_calls {
     ($($name:ident($($argument:ident),*) = $number:ident;)*) => {
         $(
             #[unsafe(no_mangle)]
+            #[allow(suspicious_runtime_symbol_definitions, reason = "on x86-64, each argument is one register")]
             unsafe extern "C" fn $name($($argument: usize),*) -> isize {
                 let mut args = [0; 6];
                 for (to, from) in args.iter_mut().zip([$($argument),*]) {

@@ -215,7 +215,10 @@ impl Want<'_> {
 }
 
 fn decode_sums(sums: &[u8]) -> impl Iterator<Item = u32> {
-    sums.chunks_exact(SUM_LEN).map(|sum| sum.iter().fold(0, |sum, &byte| sum << 8 | u32::from(byte)))
+    sums.as_chunks::<SUM_LEN>()
+        .0
+        .iter()
+        .map(|sum| sum.iter().fold(0, |sum, &byte| sum << 8 | u32::from(byte)))
 }
 
 /// A part of a member's table, selected by a hash of the name, so that anti-entropy compares tables part by part. There

@@ -603,6 +603,6 @@ future, sunscreen would be it.";
 
     fn unhex(text: &str) -> Vec<u8> {
         let digits: Vec<_> = text.bytes().map(|digit| char::from(digit).to_digit(16).unwrap()).collect();
-        digits.chunks_exact(2).map(|pair| u8::try_from(pair[0] * 16 + pair[1]).unwrap()).collect()
+        digits.as_chunks().0.iter().map(|[high, low]| u8::try_from(high * 16 + low).unwrap()).collect()
     }
 }

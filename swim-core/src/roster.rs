@@ -146,7 +146,6 @@ impl Roster {
     }
 
     /// Returns all live and suspect members, sorted by name.
-    #[must_use]
     pub fn members(&self) -> impl ExactSizeIterator<Item = &Entry> {
         self.members.values()
     }

@@ -168,8 +168,8 @@ pub fn epoch_now() -> Epoch {
     let since_1970 = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     let now = u64::try_from(since_1970.as_millis()).unwrap_or(u64::MAX);
     let later_than = |last: u64| now.max(last.saturating_add(1));
-    let last = LAST.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |last| Some(later_than(last)));
-    Epoch::new(later_than(last.unwrap_or_else(|last| last))).unwrap_or(Epoch::MAX)
+    let last = LAST.update(Ordering::Relaxed, Ordering::Relaxed, later_than);
+    Epoch::new(later_than(last)).unwrap_or(Epoch::MAX)
 }
 
 /// Returns a seed for a machine's random number generator.

@@ -318,6 +318,7 @@ mod tests {
         _waiter: Waiter<u32>,
     }
 
+    #[allow(clippy::manual_noop_waker, reason = "the test observes when it is dropped")]
     impl Wake for Owner {
         fn wake(self: Arc<Self>) {}
     }

@@ -104,7 +104,7 @@ mod tests {
     #[test]
     fn the_profile_for_searches_has_the_large_tests() {
         let program = env::current_exe().unwrap();
-        let is_search = program.parent().unwrap().ends_with("search/deps");
+        let is_search = program.ancestors().any(|folder| folder.ends_with("search/build"));
         assert!(cfg!(optimized) || !is_search);
     }
 }

@@ -73,7 +73,7 @@ fn a_sharded_cache_loses_no_value_while_its_members_come_and_go_one_at_a_time() 
         cluster.spawn("client", move |cluster| {
             let seen = Rc::clone(&seen);
             async move {
-                for version in 1.. {
+                for version in 1..=u64::MAX {
                     write(&cluster, version).await;
                     seen.set(seen.get() + count(&cluster, version).await);
                     cluster.sleep(Duration::from_secs(7)).await;

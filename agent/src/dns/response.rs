@@ -45,7 +45,7 @@ pub(crate) fn respond(index: &Index, message: &[u8], transport: Transport, seed:
     if has_flags(message, PacketFlag::RESPONSE).ok()? {
         return None;
     }
-    // The library cannot parse the OPT record of a later EDNS version, which follows the only question.
+    // The OPT record follows the only question. A later EDNS version may give its data another layout.
     if let Some(end) = end_of_name(message).map(|end| end + 4)
         && let Some([0, 0, 41, _, _, _, version, ..]) = message.get(end..)
         && message[4..10] == [0, 1, 0, 0, 0, 0]
@@ -69,28 +69,24 @@ fn error_response([id, rest, flags, ..]: &[u8; HEADER], code: RCODE) -> Vec<u8> 
     /// The opcode, and whether recursion is desired.
     const COPIED: u8 = 0b0111_1001;
     let mut header = vec![0; HEADER];
-    header[..4].copy_from_slice(&[*id, *rest, RESPONSE | flags & COPIED, code as u8]);
+    let [_, code] = u16::from(code).to_be_bytes();
+    header[..4].copy_from_slice(&[*id, *rest, RESPONSE | flags & COPIED, code]);
     header
 }
 
 /// OPT record of version 0 with the extended code BADVERS (RFC 6891, section 6.1.3).
 const BAD_VERSION: [u8; 11] = [0, 0, 41, 0x04, 0xd0, 1, 0, 0, 0, 0, 0];
 
-/// Parses a query with one question. The library rejects unknown record types, so it parses the message with another
-/// type, which is then corrected.
+/// Parses a query with one question.
 fn parse(
     message: &[u8],
     respond: impl FnOnce(&Packet<'_>) -> Result<Vec<u8>, SimpleDnsError>,
 ) -> Result<Vec<u8>, RCODE> {
-    let end = end_of_name(message).filter(|_| message.len() <= QUERY_MAX).ok_or(RCODE::FormatError)?;
-    let mut message = message.to_vec();
-    let kind = message.get_mut(end..).and_then(<[u8]>::first_chunk_mut).ok_or(RCODE::FormatError)?;
-    let requested = u16::from_be_bytes(*kind);
-    *kind = u16::from(TYPE::A).to_be_bytes();
-    let mut query = Packet::parse(&message).map_err(|_| RCODE::FormatError)?;
-    let [question] = &mut *query.questions else { return Err(RCODE::FormatError) };
-    question.qtype = QTYPE::try_from(requested).unwrap_or_else(|_| TYPE::from(requested).into());
-    if query.additional_records.iter().any(|record| matches!(record.rdata, RData::OPT(_))) {
+    if message.len() > QUERY_MAX || end_of_name(message).is_none() {
+        return Err(RCODE::FormatError);
+    }
+    let query = Packet::parse(message).map_err(|_| RCODE::FormatError)?;
+    if query.questions.len() != 1 {
         return Err(RCODE::FormatError);
     }
     respond(&query).map_err(|_| RCODE::ServerFailure)
@@ -118,8 +114,12 @@ fn build_response(
     if query.has_flags(PacketFlag::RECURSION_DESIRED) {
         reply.set_flags(PacketFlag::RECURSION_DESIRED);
     }
-    *reply.opt_mut() =
-        query.opt().map(|_| OPT { opt_codes: Vec::new(), udp_packet_size: DATAGRAM_MAX, version: 0 });
+    *reply.opt_mut() = query.opt().map(|_| OPT {
+        opt_codes: Vec::new(),
+        udp_packet_size: DATAGRAM_MAX,
+        version: 0,
+        flags: 0,
+    });
     reply.questions.clone_from(&query.questions);
     let size_max = match transport {
         Transport::Udp => {
@@ -312,8 +312,12 @@ mod tests {
     fn question(name: &str, kind: QTYPE, size_max: Option<u16>) -> Vec<u8> {
         let mut query = Packet::new_query(7);
         query.questions.push(Question::new(Name::new(name).expect(name), kind, CLASS::IN.into(), false));
-        *query.opt_mut() =
-            size_max.map(|udp_packet_size| OPT { opt_codes: Vec::new(), udp_packet_size, version: 0 });
+        *query.opt_mut() = size_max.map(|udp_packet_size| OPT {
+            opt_codes: Vec::new(),
+            udp_packet_size,
+            version: 0,
+            flags: 0,
+        });
         query.build_bytes_vec().expect("a question")
     }
 
@@ -395,8 +399,8 @@ mod tests {
         }
         assert_eq!(ask(&shop, "db-1.node.swim", TYPE::AAAA), found(&[]));
         let unknown = question("db-1.node.swim", TYPE::Unknown(1_000).into(), None);
-        let code = respond(&shop, &unknown, Transport::Tcp, 1).map(|answer| answer[3] & 0xf);
-        assert_eq!(code, Some(RCODE::NoError as u8));
+        let code = respond(&shop, &unknown, Transport::Tcp, 1).map(|answer| u16::from(answer[3] & 0xf));
+        assert_eq!(code, Some(RCODE::NoError.into()));
         for name in ["wb.swim", "db-2.node.swim", "web.other.swim", "_web._udp.swim", "web.node.swim"] {
             assert_eq!(ask(&shop, name, TYPE::A), (RCODE::NameError, Vec::new()), "{name}");
         }
@@ -423,7 +427,7 @@ mod tests {
         let mut twice = [&*whole, &whole[whole.len() - 11..]].concat();
         twice[11] = 2;
         let response = respond(&shop(), &twice, Transport::Udp, 1).expect("an answer");
-        assert_eq!(response[3] & 15, RCODE::FormatError as u8);
+        assert_eq!(RCODE::from(u16::from(response[3] & 15)), RCODE::FormatError);
     }
 
     #[test]

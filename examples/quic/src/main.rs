@@ -224,7 +224,7 @@ fn configure() -> Result<(ServerConfig, ClientConfig)> {
     // A member pings only one other member each second, and a call may be silent for longer than the timeout.
     transport.keep_alive_interval(Some(IDLE_TIMEOUT / 3));
     let transport = Arc::new(transport);
-    let key = quinn::rustls::pki_types::PrivatePkcs8KeyDer::from(certified.key_pair.serialize_der());
+    let key = quinn::rustls::pki_types::PrivatePkcs8KeyDer::from(certified.signing_key.serialize_der());
     let mut server = ServerConfig::with_single_cert(vec![certified.cert.der().clone()], key.into())?;
     server.transport_config(Arc::clone(&transport));
     let mut client = ClientConfig::with_root_certificates(Arc::new(roots))?;

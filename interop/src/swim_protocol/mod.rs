@@ -96,7 +96,6 @@ pub struct Metadata<'a>(Vec<(&'a str, &'a [u8])>);
 
 impl<'a> Metadata<'a> {
     /// Returns the entries, sorted by key.
-    #[must_use]
     pub fn iter(&self) -> impl ExactSizeIterator<Item = (&'a str, &'a [u8])> {
         self.0.iter().copied()
     }

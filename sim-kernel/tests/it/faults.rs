@@ -464,7 +464,7 @@ fn a_full_disk_has_room_for_an_empty_file_but_not_for_a_directory() {
 fn a_seed_also_takes_the_inodes_of_a_disk() {
     run(0..3, |sim| {
         let host = sim.host("host", || {
-            for number in 0.. {
+            for number in 0..u64::MAX {
                 if let Err(error) = File::create(format!("/var/{number}")) {
                     println!("{error}");
                 }

@@ -67,7 +67,7 @@ impl BucketRows {
 
     pub(crate) fn sums(&self, buckets: Buckets) -> Sums {
         let mut sums = Sums { bytes: [0; BUCKETS * SUM_LEN], len: buckets.len() * SUM_LEN };
-        for (to, bucket) in sums.bytes.chunks_exact_mut(SUM_LEN).zip(buckets.iter()) {
+        for (to, bucket) in sums.bytes.as_chunks_mut::<SUM_LEN>().0.iter_mut().zip(buckets.iter()) {
             to.copy_from_slice(&self.sum(bucket).to_be_bytes());
         }
         sums

@@ -174,8 +174,8 @@ impl Node {
                 let ping = nonce.map(|nonce| self.replay.ping(&mut self.cx, &recipient, nonce, Query::Ping));
                 let key = self.request_key(&recipient);
                 // It spares a leaving member the stream with which it would hand on its records.
-                let checksum = Some(self.cx.channels.checksum())
-                    .filter(|_| belief.status.state() == State::Left && !self.cx.channels.is_empty());
+                let checksum = (belief.status.state() == State::Left && !self.cx.channels.is_empty())
+                    .then(|| self.cx.channels.checksum());
                 let is_running = !self.cx.is_leaving();
                 self.write_datagram(key, recipient, Piggyback::Forbidden, buf, |table, frame| {
                     let Some(row) = table.row(to) else { return false };

@@ -294,7 +294,7 @@ impl Sync {
         }
         // If the requester does not know a ban, the banned member keeps changing its table, and the two differ forever.
         cx.send_bans(requester.clone());
-        let want = Some(differing).filter(|_| !cx.switches.fires(Site::WantsNothing));
+        let want = (!cx.switches.fires(Site::WantsNothing)).then_some(differing);
         let known = cx.table.find_id(requester.id).filter(|&index| {
             cx.table.get(index).is_some_and(|row| row.addr_ref() == requester.addr.as_ref())
         });

@@ -29,7 +29,7 @@ fn from(puppet: Puppet) -> Vec<u8> {
 #[test]
 fn garbage_is_dropped() {
     check(&mut [], DropReason::TooShort);
-    check(&mut [b'S'], DropReason::TooShort);
+    check(&mut b"S".to_owned(), DropReason::TooShort);
     check(&mut [0; 100], DropReason::BadMagic);
     check(&mut [0xff; 65_507], DropReason::BadMagic);
 }

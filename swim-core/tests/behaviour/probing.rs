@@ -37,9 +37,9 @@ fn the_other_members_are_probed_once_per_round_and_each_round_has_a_new_order() 
     let (mut order, successor) = order_of_probes(&lab);
     order.retain(|addr| *addr != successor);
     // A round may be in progress at first.
-    let is_round = |round: &[Addr]| round.iter().collect::<BTreeSet<_>>().len() == 7;
-    let start = (0..7).find(|&start| order[start..].chunks_exact(7).all(is_round)).expect("rounds");
-    let rounds: BTreeSet<_> = order[start..].chunks_exact(7).collect();
+    let is_round = |round: &[Addr; 7]| round.iter().collect::<BTreeSet<_>>().len() == 7;
+    let start = (0..7).find(|&start| order[start..].as_chunks::<7>().0.iter().all(is_round)).expect("rounds");
+    let rounds: BTreeSet<_> = order[start..].as_chunks::<7>().0.iter().collect();
     assert!(rounds.len() > 7, "{} different orders", rounds.len());
 }
 

@@ -127,6 +127,7 @@ fn messages_of_several_tasks_are_sent_with_two_writes_and_a_single_call_immediat
 #[test]
 fn the_waker_of_a_dropped_future_is_dropped() {
     struct Task;
+    #[allow(clippy::manual_noop_waker, reason = "the test observes when it is dropped")]
     impl Wake for Task {
         fn wake(self: Arc<Self>) {}
     }

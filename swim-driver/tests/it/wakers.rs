@@ -27,6 +27,7 @@ type Job = Pin<Box<dyn Future<Output = ()> + Send>>;
 /// A task without an executor. It is dropped when its last waker is woken or dropped.
 struct Task(Mutex<Option<Job>>);
 
+#[allow(clippy::manual_noop_waker, reason = "the test observes when it is dropped")]
 impl Wake for Task {
     fn wake(self: Arc<Self>) {}
 }
@@ -34,6 +35,7 @@ impl Wake for Task {
 /// A waker that counts its references.
 struct CountedWaker(#[allow(dead_code, reason = "it is counted")] Arc<()>);
 
+#[allow(clippy::manual_noop_waker, reason = "the test observes when it is dropped")]
 impl Wake for CountedWaker {
     fn wake(self: Arc<Self>) {}
 }

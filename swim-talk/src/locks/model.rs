@@ -254,11 +254,11 @@ impl World {
                 add(claimant.verdicts[voter].is_some(), Step::Verdicts(at, voter));
             }
         }
-        for voter in 0..3 {
-            add(restarts > 0, Step::Restart(voter));
-            add(self.voters[voter].unsaved().is_some(), Step::Save(voter));
+        for (index, voter) in self.voters.iter().enumerate() {
+            add(restarts > 0, Step::Restart(index));
+            add(voter.unsaved().is_some(), Step::Save(index));
             for other in 0..3 {
-                add(self.voters[voter].asking_run().is_some(), Step::Ask(voter, other));
+                add(voter.asking_run().is_some(), Step::Ask(index, other));
             }
         }
         add(self.held_back.is_some(), Step::DeliverHeld);

@@ -179,9 +179,9 @@ impl<'a> Machine<'a> {
         if items.len() % 2 == 1 || self.entries.len() + items.len() / 2 > VALUES_MAX {
             return None;
         }
-        for pair in items.chunks_exact(2) {
-            let Value::Text(key) = pair[0] else { return None };
-            self.entries.push((dict, key, pair[1]));
+        for &[key, value] in items.as_chunks().0 {
+            let Value::Text(key) = key else { return None };
+            self.entries.push((dict, key, value));
         }
         self.stack.truncate(first);
         Some(())

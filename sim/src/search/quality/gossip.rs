@@ -254,7 +254,7 @@ fn restart(
     let name = cluster.name(node);
     cluster.crash(node);
     cluster.run_for(down);
-    cluster.restart(name, Some(node).filter(|_| keeps_addr), snapshot.as_deref());
+    cluster.restart(name, keeps_addr.then_some(node), snapshot.as_deref());
     let time = cluster.whole(SECOND * 120);
     cluster.run_for(SECOND * 5);
     time

@@ -93,7 +93,7 @@ impl Attacker for Liar {
         let impersonated = challenge.as_ref().and_then(|(_, name, _)| {
             let is_named = |node: &Node| node.local().name().id().destination() == *name;
             let (id, _) = cluster.machines().iter().find(|(_, node)| is_named(node))?;
-            Some(id).filter(|_| self.local.name.id().destination() != *name)
+            (self.local.name.id().destination() != *name).then_some(id)
         });
         let (to, echo) = challenge.map_or((receiver, None), |(by, _, echo)| (by, Some(echo)));
         let Some(about) = cluster.machines().get(impersonated.unwrap_or(subject)) else { return };

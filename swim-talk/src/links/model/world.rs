@@ -197,8 +197,7 @@ impl World {
         }
         if steps.is_empty() {
             for (&id, connection) in &self.connections {
-                for side in 0..2 {
-                    let socket = connection.sockets[side];
+                for (side, socket) in connection.sockets.iter().enumerate() {
                     // Without receipts, only TCP ends a stream that hangs.
                     let has_receipts = scenario.peer == Peer::Current;
                     if socket.state == SocketState::Link && socket.has_sent_fin && !has_receipts {

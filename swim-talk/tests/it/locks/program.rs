@@ -255,7 +255,7 @@ impl Program {
             if !host.is_disk_failing {
                 host.file = Some(record.encode());
             }
-            self.talk.on_voter_record_written(now, Some(&record).filter(|_| !host.is_disk_failing));
+            self.talk.on_voter_record_written(now, (!host.is_disk_failing).then_some(&record));
             return true;
         }
         if self.writing.is_none() {
