@@ -20,7 +20,8 @@ const RUNS: u64 = 5;
 /// The counts must differ by less than this.
 const TOLERANCE: f64 = 0.5;
 
-/// Median times on one link, in seconds.
+/// Shortest times on one link, in seconds. An exit takes a further probe timeout in one run of five, also in the simulator, so
+/// medians would differ by chance.
 struct Times {
     round_trip: f64,
     scenarios: Vec<f64>,
@@ -28,8 +29,8 @@ struct Times {
 
 impl Times {
     fn of_runs(round_trip: f64, runs: &[Vec<f64>]) -> Self {
-        let median_of = |scenario: usize| median(runs.iter().map(|run| run[scenario]).collect());
-        Self { round_trip, scenarios: (0..SCENARIOS.len()).map(median_of).collect() }
+        let shortest = |scenario: usize| runs.iter().map(|run| run[scenario]).fold(f64::INFINITY, f64::min);
+        Self { round_trip, scenarios: (0..SCENARIOS.len()).map(shortest).collect() }
     }
 
     fn round_trips_beyond(&self, short: &Self, scenario: usize) -> f64 {
