@@ -322,7 +322,10 @@ pub(crate) fn parse_response(bytes: &mut [u8], query: &[u8], kind: TYPE) -> Opti
     }
     let is_truncated = complete < claimed || packet.has_flags(PacketFlag::TRUNCATION);
     let code = packet.rcode();
-    let records = packet.answers.into_iter().map(|record| record.rdata.into_owned());
+    // Multicast DNS uses the top bit of the class as a flag.
+    let has_known_class = |class| !matches!(CLASS::from(u16::from(class) & 0x7fff), CLASS::Unknown(_));
+    let records = packet.answers.into_iter().filter(|record| has_known_class(record.class));
+    let records = records.map(|record| record.rdata.into_owned());
     Some(Response { records: records.filter(|data| data.type_code() == kind).collect(), code, is_truncated })
 }
 
@@ -357,6 +360,17 @@ mod tests {
         for other in ["10.0.0.5 db-2 # db-1", "# 10.0.0.5 db-1", "db-1 10.0.0.5", ""] {
             assert_eq!(of(other), None, "{other}");
         }
+    }
+
+    #[test]
+    fn a_record_of_an_unknown_class_is_skipped() {
+        let count = |class: u16| {
+            let header = [0, 7, 0x80, 0, 0, 0, 0, 1, 0, 0, 0, 0];
+            let mut response =
+                [&header[..], &[0, 0, 1], &class.to_be_bytes(), &[0, 0, 0, 0, 0, 4, 10, 0, 0, 5]].concat();
+            parse_response(&mut response, &header, TYPE::A).expect("a response").records.len()
+        };
+        assert_eq!([1, 0x8001, 77].map(count), [1, 1, 0]);
     }
 
     #[test]

@@ -77,7 +77,7 @@ fn error_response([id, rest, flags, ..]: &[u8; HEADER], code: RCODE) -> Vec<u8> 
 /// OPT record of version 0 with the extended code BADVERS (RFC 6891, section 6.1.3).
 const BAD_VERSION: [u8; 11] = [0, 0, 41, 0x04, 0xd0, 1, 0, 0, 0, 0, 0];
 
-/// Parses a query with one question.
+/// Parses a query with one question, of a known class. A signed query is rejected, because its response would need a signature.
 fn parse(
     message: &[u8],
     respond: impl FnOnce(&Packet<'_>) -> Result<Vec<u8>, SimpleDnsError>,
@@ -86,10 +86,20 @@ fn parse(
         return Err(RCODE::FormatError);
     }
     let query = Packet::parse(message).map_err(|_| RCODE::FormatError)?;
-    if query.questions.len() != 1 {
+    let [question] = &*query.questions else { return Err(RCODE::FormatError) };
+    let is_signed = query
+        .additional_records
+        .iter()
+        .any(|record| matches!(record.rdata, RData::TSIG(_) | RData::SIG(_) | RData::TKEY(_)));
+    if is_signed || matches!(class_of(question), QCLASS::CLASS(CLASS::Unknown(_))) {
         return Err(RCODE::FormatError);
     }
     respond(&query).map_err(|_| RCODE::ServerFailure)
+}
+
+/// Returns the class without its top bit, with which a client of multicast DNS asks for a unicast response.
+fn class_of(question: &Question<'_>) -> QCLASS {
+    QCLASS::try_from(u16::from(question.qclass) & 0x7fff).unwrap_or(question.qclass)
 }
 
 /// Returns the end of the name in the first question. It cannot be compressed, because no other name precedes it.
@@ -143,7 +153,7 @@ fn answer_question<'a>(
 ) -> Result<(), SimpleDnsError> {
     let name = question.qname.to_string().to_ascii_lowercase();
     let is_transfer = matches!(question.qtype, QTYPE::AXFR | QTYPE::IXFR);
-    let is_internet_class = matches!(question.qclass, QCLASS::CLASS(CLASS::IN) | QCLASS::ANY);
+    let is_internet_class = matches!(class_of(question), QCLASS::CLASS(CLASS::IN) | QCLASS::ANY);
     if relative_name(&name, DOMAIN).is_none() || is_transfer || !is_internet_class {
         *reply.rcode_mut() = RCODE::Refused;
         return Ok(());
@@ -414,6 +424,29 @@ mod tests {
             assert_eq!(ask(&shop, name, TYPE::SOA), found(&["swim 1"]));
         }
         assert_eq!(ask(&shop, "node.swim", TYPE::NS), found(&[]));
+    }
+
+    fn code_of(query: &[u8]) -> RCODE {
+        let response = respond(&shop(), query, Transport::Tcp, 1).expect("an answer");
+        u16::from(response[3] & 15).into()
+    }
+
+    #[test]
+    fn the_unicast_bit_of_a_class_is_ignored_and_an_unknown_class_is_rejected() {
+        let whole = question("web.swim", TYPE::A.into(), None);
+        let with_class = |class: u16| code_of(&[&whole[..whole.len() - 2], &class.to_be_bytes()].concat());
+        assert_eq!([0x8001, 0x80ff].map(with_class), [RCODE::NoError; 2]);
+        assert_eq!([3, 77].map(with_class), [RCODE::Refused, RCODE::FormatError]);
+    }
+
+    #[test]
+    fn a_signed_query_is_rejected() {
+        let mut query = question("web.swim", TYPE::A.into(), None);
+        // A TSIG record of class ANY. Its 17 bytes of data are an empty name, the time, and an empty signature.
+        query.extend([0, 0, 250, 0, 255, 0, 0, 0, 0, 0, 17].into_iter().chain([0; 17]));
+        query[11] = 1;
+        assert!(Packet::parse(&query).is_ok());
+        assert_eq!(code_of(&query), RCODE::FormatError);
     }
 
     #[test]
