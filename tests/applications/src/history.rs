@@ -245,6 +245,13 @@ impl History {
         messages.chain(self.writes.iter().map(|write| write.bytes)).map(f64::from).sum()
     }
 
+    /// Returns the length of the responses of all handlers, also of those whose calls have ended before.
+    #[must_use]
+    pub fn bytes_responded(&self) -> f64 {
+        let services = self.handlers.iter().filter_map(|handler| self.inboxes[handler.inbox].service());
+        services.map(|service| f64::from(service.bytes)).sum()
+    }
+
     /// Returns the length of all broadcasts.
     #[must_use]
     pub fn bytes_broadcast(&self) -> f64 {

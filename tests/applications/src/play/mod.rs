@@ -234,7 +234,8 @@ fn run(cluster: &mut Cluster, world: &World, nodes: &[Node]) {
         }
         if plan.kb_per_second > 0 {
             // Bytes on their way cause no record.
-            rest += 2.0 * history.bytes_sent() / (f64::from(plan.kb_per_second) * 1e3);
+            let bytes = history.bytes_sent() + history.bytes_responded();
+            rest += 2.0 * bytes / (f64::from(plan.kb_per_second) * 1e3);
         }
         if now > active_until + rest + if is_busy { STEP_MAX } else { 0.0 } {
             break;
