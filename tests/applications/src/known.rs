@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 
 use crate::history::{Call, Flush, Inbox, Item, Message, Place, Reading, Write, seconds};
 use crate::oracle::{Facts, Law, Subject, Violation};
-use crate::plan::{How, Step, To};
+use crate::plan::{FaultKind, How, Step, To};
 
 /// A known fault.
 pub struct Switch {
@@ -285,6 +285,20 @@ pub const SWITCHES: &[Switch] = &[
             has_restarted
                 && flush.began < sender.started + facts.settle
                 && receivers.any(|it| it.ending.is_some_and(|at| (sender.started..*end).contains(&at)))
+        }),
+    },
+    Switch {
+        name: "N26",
+        fault: "The leave of a relay fails for a message of the protocol that is in flight at its end.",
+        laws: &[Law::OwnLoss],
+        trigger: Trigger::Flush(|facts, flush| {
+            let Some((end, Err(_))) = &flush.result else { return false };
+            // Members fetch key-values from a paused one through a relay, which is busy for a while after the pause.
+            let mut pauses =
+                facts.plan.faults.iter().filter(|fault| matches!(fault.kind, Some(FaultKind::Pause)));
+            flush.is_leave
+                && facts.history.processes.iter().any(|it| it.store_opened.is_some())
+                && pauses.any(|it| (0.0..5.0).contains(&(end - seconds(it.at_ms + it.for_ms))))
         }),
     },
 ];
