@@ -289,16 +289,33 @@ pub const SWITCHES: &[Switch] = &[
     },
     Switch {
         name: "N26",
-        fault: "The leave of a relay fails for a message of the protocol that is in flight at its end.",
+        fault: "The leave of a relay fails for a message that is in flight at its end.",
         laws: &[Law::OwnLoss],
         trigger: Trigger::Flush(|facts, flush| {
-            let Some((end, Err(_))) = &flush.result else { return false };
-            // Members fetch key-values from a paused one through a relay, which is busy for a while after the pause.
-            let mut pauses =
-                facts.plan.faults.iter().filter(|fault| matches!(fault.kind, Some(FaultKind::Pause)));
+            let Some((end, Err(error))) = &flush.result else { return false };
+            // Such a fault causes a relay, which stays in use for a while.
+            let mut faults = facts.plan.faults.iter();
             flush.is_leave
-                && facts.history.processes.iter().any(|it| it.store_opened.is_some())
-                && pauses.any(|it| (0.0..5.0).contains(&(end - seconds(it.at_ms + it.for_ms))))
+                && error.contains("has not confirmed 1 message;")
+                && faults.any(|it| {
+                    matches!(it.kind, Some(FaultKind::Pause | FaultKind::CutFrom(_)))
+                        && (seconds(it.at_ms)..seconds(it.at_ms + it.for_ms) + 10.0).contains(end)
+                })
+        }),
+    },
+    Switch {
+        name: "N27",
+        fault: "A flush fails for responses to a caller that has left and restarted.",
+        laws: &[Law::Flushed],
+        trigger: Trigger::Flush(|facts, flush| {
+            let Some((end, Err(error))) = &flush.result else { return false };
+            facts.history.calls.iter().any(|call| {
+                let caller = facts.process(call.process);
+                let mut later = facts.history.processes[call.process + 1..].iter();
+                error.starts_with(&format!("{:?}", caller.name))
+                    && caller.ended.is_some_and(|at| (at..at + 30.0).contains(end))
+                    && later.any(|it| it.name == caller.name && it.started < *end)
+            })
         }),
     },
 ];
