@@ -365,8 +365,8 @@ impl Path {
 pub(crate) enum Cargo {
     /// Nothing. No flush waits for it.
     Control,
-    /// A request, an update of key-values, or a broadcast of another member. A flush waits for it, and the call, the store or a
-    /// fetch deals with its loss.
+    /// A request, an update of key-values, or a response or broadcast of another member. A flush waits for it, and the call, the
+    /// store or a fetch deals with its loss.
     Tracked,
     /// A response or a broadcast, whose loss soon stops to matter: the caller gets an error, and members fetch it.
     Transient,
@@ -433,7 +433,7 @@ impl Payload {
         self
     }
 
-    /// Marks a message or a broadcast of another member, whose loss fails no flush of this one.
+    /// Marks a message, response or broadcast of another member, whose loss fails no flush of this one.
     pub(crate) fn into_foreign(mut self) -> Self {
         let content = Arc::make_mut(&mut self.0);
         content.cargo = match content.cargo {

@@ -120,13 +120,15 @@ impl Forwarded {
             CallEvent::Ack(from) => (from, Payload::new(Header::Ack { call }, Bytes::new())),
             CallEvent::Fault(None, _) | CallEvent::Done { .. } => return,
         };
-        let response = Payload::forward(from, 1, &[], response.encode()).on_topic(open.topic.raw());
+        // The loss of another member's response fails no flush of this one.
+        let wrap = |response: Payload| Payload::forward(from, 1, &[], response.encode()).into_foreign();
+        let response = wrap(response).on_topic(open.topic.raw());
         // Parts stay on one lane, so that none overtakes another.
         let lane = if open.parts.contains_key(&from) { Lane::Bulk } else { lane_for(response.size()) };
         if let Err(error) = cx.send(self.peer, lane, response) {
-            let error = Payload::error(call, &CallError::unsent(error)).encode();
             // If this fails, too, the call ends at its deadline.
-            let _sent = cx.send(self.peer, Lane::Quick, Payload::forward(from, 1, &[], error));
+            let _sent =
+                cx.send(self.peer, Lane::Quick, wrap(Payload::error(call, &CallError::unsent(error))));
         }
     }
 }

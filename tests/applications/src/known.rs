@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 
 use crate::history::{Call, Flush, Inbox, Item, Message, Place, Reading, Write, seconds};
 use crate::oracle::{Facts, Law, Subject, Violation};
-use crate::plan::{FaultKind, How, Step, To};
+use crate::plan::{How, Step, To};
 
 /// A known fault.
 pub struct Switch {
@@ -285,22 +285,6 @@ pub const SWITCHES: &[Switch] = &[
             has_restarted
                 && flush.began < sender.started + facts.settle
                 && receivers.any(|it| it.ending.is_some_and(|at| (sender.started..*end).contains(&at)))
-        }),
-    },
-    Switch {
-        name: "N26",
-        fault: "The leave of a relay fails for a message that is in flight at its end.",
-        laws: &[Law::OwnLoss],
-        trigger: Trigger::Flush(|facts, flush| {
-            let Some((end, Err(error))) = &flush.result else { return false };
-            // Such a fault causes a relay, which stays in use for a while.
-            let mut faults = facts.plan.faults.iter();
-            flush.is_leave
-                && error.contains("has not confirmed 1 message;")
-                && faults.any(|it| {
-                    matches!(it.kind, Some(FaultKind::Pause | FaultKind::CutFrom(_)))
-                        && (seconds(it.at_ms)..seconds(it.at_ms + it.for_ms) + 10.0).contains(end)
-                })
         }),
     },
     Switch {
