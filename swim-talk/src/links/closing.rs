@@ -193,6 +193,7 @@ impl<T: Transport> Links<T> {
         cx: &mut LinkContext<'_, T>,
         key: LaneKey,
         epoch: Epoch,
+        peer_leaves: bool,
         ending: Ending,
     ) {
         if let Some(handover) = ending.handover {
@@ -213,7 +214,9 @@ impl<T: Transport> Links<T> {
                 for cargo in self.lanes.drop_partials(key) {
                     self.schedule_lane(key);
                     count(&mut cx.stats.messages_lost);
-                    self.lose(key.0, Tally::of(cargo, 1));
+                    if !peer_leaves {
+                        self.lose(key.0, Tally::of(cargo, 1));
+                    }
                 }
                 self.step_dial(cx, key, DialInput::LinkEnded);
             }
@@ -247,6 +250,16 @@ impl<T: Transport> Links<T> {
         let mut open =
             self.links.values().filter(|link| link.wire.peer() == member && link.state.is_established());
         open.any(|link| link.wire.epoch() == epoch && link.times.opened > time)
+    }
+
+    /// Records whether the process of a member in this epoch leaves. That can end, if an operator has marked it as left.
+    pub(crate) fn set_peer_leaves(&mut self, member: MemberId, epoch: Epoch, leaves: bool) {
+        for link in self.links.values_mut() {
+            // A dial may have reached the next process.
+            if link.wire.peer() == member && link.wire.epoch() == epoch && !link.state.is_opening() {
+                link.peer_leaves = leaves;
+            }
+        }
     }
 
     /// Rule "no earlier epoch": drops the links to earlier epochs of a member.

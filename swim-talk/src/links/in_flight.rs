@@ -240,6 +240,10 @@ impl<T: Transport> Links<T> {
 
     /// Records the loss of what a link that has ended has written, and its peer has not confirmed.
     pub(super) fn lose_unconfirmed(&mut self, now: Instant, link: &mut Link<T::Wire>) {
+        // It expects nothing, and its next process must not be named for the loss.
+        if link.peer_leaves {
+            return;
+        }
         link.unreceipted.expire(now);
         let mut lost = link.unreceipted.tally();
         if let Some(receipts) = &link.receipts {

@@ -195,6 +195,8 @@ struct Link<W> {
     peer_cancels: bool,
     /// Whether the peer has [`Ability::PartsBudget`].
     peer_has_parts_budget: bool,
+    /// Whether the process at the other end leaves or has left. After its restart, the member table no longer shows that.
+    peer_leaves: bool,
     incomplete: Incomplete,
 }
 
@@ -228,6 +230,7 @@ impl<W: Wire> Link<W> {
             framing: Framing::Fragments,
             peer_cancels: false,
             peer_has_parts_budget: false,
+            peer_leaves: false,
             incomplete: Incomplete::default(),
         }
     }
@@ -263,7 +266,7 @@ impl<T: Transport> Links<T> {
         let Some(link) = self.links.get_mut(&stream) else { return violated!("a stream in use has a link") };
         let (state, verdict) = mem::replace(&mut link.state, LinkState::Closed).next(input);
         link.state = state;
-        let (key, epoch) = (link.lane_key(), link.wire.epoch());
+        let (key, epoch, peer_leaves) = (link.lane_key(), link.wire.epoch(), link.peer_leaves);
         match verdict {
             Verdict::Wait => {}
             Verdict::AwaitHandshake => link.times.used = cx.now,
@@ -296,11 +299,11 @@ impl<T: Transport> Links<T> {
             Verdict::Abort(ending) => {
                 self.commands.push_back(Command::Abort(stream));
                 self.detach(stream, key);
-                self.on_ended(cx, key, epoch, ending);
+                self.on_ended(cx, key, epoch, peer_leaves, ending);
             }
             Verdict::Remove(ending) => {
                 self.remove(cx, stream);
-                self.on_ended(cx, key, epoch, ending);
+                self.on_ended(cx, key, epoch, peer_leaves, ending);
             }
         }
     }

@@ -27,7 +27,7 @@
 //! | `Backlog::services`, `Backlog::deadlines` | sent to the new process | – | routed again | – |
 //! | `CrashLimit::asked` | counts as a crash | counts no longer | a seen exit counts | ends with its call |
 //! | `Cancellations::kept` | dropped | sent again | kept until the deadline | the same |
-//! | `Links::lost`, `Losses::by_member`, `Lost::by_member` | reported for 30 s | kept until a flush | a leave drops it | dropped |
+//! | `Links::lost`, `Losses::by_member`, `Lost::by_member` | reported for 30 s, unless the process had left | kept until a flush | a leave drops it | dropped |
 //! | `Store::all`, `Store::undelivered`, `Store::announced`, `SyncState::fetched` | by epoch; expire in 10 min | the same | the same | – |
 //! | `Store::origins`, `Inboxes::unsubscribed` | by epoch, so that nothing is delivered or counted twice | kept | kept | kept ¹ |
 //! | `Copies::entries` | replaced by the new run, or dropped | live again | departed | dropped after `keep_departed` |
@@ -64,17 +64,20 @@
 use swim_core::{MemberId, State};
 
 use super::Talk;
+use super::flush::is_excused;
 
 impl Talk {
     /// Tells each part that a member has joined, restarted, returned, failed or left, was forgotten, or has changed a register.
     pub(super) fn on_members_changed(&mut self) {
         for id in self.cx.links.members() {
             let (is_gone, epoch) = (self.is_gone(id), self.cx.epoch_of(id));
+            let leaves = is_excused(&self.cx, id);
             let (links, mut cx) = self.cx.split_links();
             if is_gone {
                 links.remove_member(&mut cx, id);
                 self.calls.remove_member(id);
             } else if let Some(epoch) = epoch {
+                links.set_peer_leaves(id, epoch, leaves);
                 links.break_older_epochs(&mut cx, id, epoch);
                 links.end_cooldown(&mut cx, id);
             }

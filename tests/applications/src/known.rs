@@ -287,19 +287,4 @@ pub const SWITCHES: &[Switch] = &[
                 && receivers.any(|it| it.ending.is_some_and(|at| (sender.started..*end).contains(&at)))
         }),
     },
-    Switch {
-        name: "N27",
-        fault: "A flush fails for responses to a caller that has left and restarted.",
-        laws: &[Law::Flushed],
-        trigger: Trigger::Flush(|facts, flush| {
-            let Some((end, Err(error))) = &flush.result else { return false };
-            facts.history.calls.iter().any(|call| {
-                let caller = facts.process(call.process);
-                let mut later = facts.history.processes[call.process + 1..].iter();
-                error.starts_with(&format!("{:?}", caller.name))
-                    && caller.ended.is_some_and(|at| (at..at + 30.0).contains(end))
-                    && later.any(|it| it.name == caller.name && it.started < *end)
-            })
-        }),
-    },
 ];

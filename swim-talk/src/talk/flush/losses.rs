@@ -174,6 +174,6 @@ impl Losses {
 }
 
 /// Returns whether a member leaves or has left, so that it expects nothing.
-pub(super) fn is_excused(cx: &Context, member: MemberId) -> bool {
+pub(in crate::talk) fn is_excused(cx: &Context, member: MemberId) -> bool {
     cx.node.member_by_id(member).is_some_and(|member| is_leaving(&member))
 }

@@ -34,7 +34,7 @@ use core::time::Duration;
 use swim_core::{Instant, MemberId};
 
 pub(super) use self::goal::{Arrival, Goal};
-pub(super) use self::losses::{Losses, Lost};
+pub(super) use self::losses::{Losses, Lost, is_excused};
 pub(super) use self::stranded::OwnBroadcasts;
 use super::Talk;
 use crate::context::Ready;
