@@ -13,6 +13,9 @@ export CARGO_INCREMENTAL=0
 
 # --- Builds
 
+# Prints the oldest Rust that the workspace accepts.
+rust_version() { sed -n 's/^rust-version = "\(.*\)"/\1/p' Cargo.toml; }
+
 # unpack_commit COMMIT FOLDER replaces a folder with the sources of a commit.
 unpack_commit() {
     rm -rf "$2"
