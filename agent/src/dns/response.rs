@@ -409,8 +409,7 @@ mod tests {
         }
         assert_eq!(ask(&shop, "db-1.node.swim", TYPE::AAAA), found(&[]));
         let unknown = question("db-1.node.swim", TYPE::Unknown(1_000).into(), None);
-        let code = respond(&shop, &unknown, Transport::Tcp, 1).map(|answer| u16::from(answer[3] & 0xf));
-        assert_eq!(code, Some(RCODE::NoError.into()));
+        assert_eq!(code_of(&unknown), RCODE::NoError);
         for name in ["wb.swim", "db-2.node.swim", "web.other.swim", "_web._udp.swim", "web.node.swim"] {
             assert_eq!(ask(&shop, name, TYPE::A), (RCODE::NameError, Vec::new()), "{name}");
         }
