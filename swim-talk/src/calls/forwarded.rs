@@ -120,8 +120,11 @@ impl Forwarded {
             CallEvent::Ack(from) => (from, Payload::new(Header::Ack { call }, Bytes::new())),
             CallEvent::Fault(None, _) | CallEvent::Done { .. } => return,
         };
-        // The loss of another member's response fails no flush of this one.
-        let wrap = |response: Payload| Payload::forward(from, 1, &[], response.encode()).into_foreign();
+        let is_own = from == cx.id;
+        let wrap = |response: Payload| {
+            let wrapped = Payload::forward(from, 1, &[], response.encode());
+            if is_own { wrapped } else { wrapped.into_foreign() }
+        };
         let response = wrap(response).on_topic(open.topic.raw());
         // Parts stay on one lane, so that none overtakes another.
         let lane = if open.parts.contains_key(&from) { Lane::Bulk } else { lane_for(response.size()) };

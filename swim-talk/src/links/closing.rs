@@ -214,9 +214,7 @@ impl<T: Transport> Links<T> {
                 for cargo in self.lanes.drop_partials(key) {
                     self.schedule_lane(key);
                     count(&mut cx.stats.messages_lost);
-                    if !peer_leaves {
-                        self.lose(key.0, Tally::of(cargo, 1));
-                    }
+                    self.lose_with_link(key.0, peer_leaves, Tally::of(cargo, 1));
                 }
                 self.step_dial(cx, key, DialInput::LinkEnded);
             }

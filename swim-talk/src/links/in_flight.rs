@@ -240,16 +240,18 @@ impl<T: Transport> Links<T> {
 
     /// Records the loss of what a link that has ended has written, and its peer has not confirmed.
     pub(super) fn lose_unconfirmed(&mut self, now: Instant, link: &mut Link<T::Wire>) {
-        // It expects nothing, and its next process must not be named for the loss.
-        if link.peer_leaves {
-            return;
-        }
         link.unreceipted.expire(now);
         let mut lost = link.unreceipted.tally();
         if let Some(receipts) = &link.receipts {
             lost.merge(receipts.outbound.tally());
         }
-        self.lose(link.wire.peer(), lost);
+        self.lose_with_link(link.wire.peer(), link.peer_leaves, lost);
+    }
+
+    /// Records what is lost with a link. A peer that leaves expects no response or broadcast, and its next process must not be
+    /// named for those. Messages still count, because the peer may have been only their relay.
+    pub(super) fn lose_with_link(&mut self, member: MemberId, peer_leaves: bool, lost: Tally) {
+        self.lose(member, if peer_leaves { Tally { transient: 0, ..lost } } else { lost });
     }
 
     pub(crate) fn lose(&mut self, member: MemberId, lost: Tally) {

@@ -27,7 +27,7 @@
 //! | `Backlog::services`, `Backlog::deadlines` | sent to the new process | – | routed again | – |
 //! | `CrashLimit::asked` | counts as a crash | counts no longer | a seen exit counts | ends with its call |
 //! | `Cancellations::kept` | dropped | sent again | kept until the deadline | the same |
-//! | `Links::lost`, `Losses::by_member`, `Lost::by_member` | reported for 30 s, unless the process had left | kept until a flush | a leave drops it | dropped |
+//! | `Links::lost`, `Losses::by_member`, `Lost::by_member` | reported for 30 s, except responses to one that had left | kept until a flush | a leave drops it | dropped |
 //! | `Store::all`, `Store::undelivered`, `Store::announced`, `SyncState::fetched` | by epoch; expire in 10 min | the same | the same | – |
 //! | `Store::origins`, `Inboxes::unsubscribed` | by epoch, so that nothing is delivered or counted twice | kept | kept | kept ¹ |
 //! | `Copies::entries` | replaced by the new run, or dropped | live again | departed | dropped after `keep_departed` |

@@ -80,6 +80,46 @@ fn no_fixed_fault_returns() {
     );
 }
 
+/// Returns the names of the members whose flush or leave has failed.
+fn failed_flushes(plan: &str) -> Vec<String> {
+    let history = play(&plan.parse().unwrap());
+    let failed = history.flushes.iter().filter(|flush| !flush.has_succeeded());
+    failed.map(|flush| history.processes[flush.process].name.clone()).collect()
+}
+
+#[test]
+fn the_flush_of_a_forwarder_fails_for_its_own_lost_response() {
+    let plan = r#"{"forwards": true, "kb_per_second": 200, "members": [
+      {"name": "a", "steps": [
+        {"Sleep": 5000},
+        {"Call": {"count": 1, "to": "All", "ask_many": true, "topic": "job/a", "timeout_ms": 15000}}]},
+      {"name": "b", "copies": 3, "steps": [
+        {"Serve": {"inbox": {"topic": "job/a"}, "bytes": 400000}},
+        {"Sleep": 12000},
+        {"Flush": 5000}]}], "faults": [
+      {"kind": "Reset", "member": "a", "at_ms": 5500}]}"#;
+    // b responds directly. b4 forwards for b2 and b3, and has acknowledged their responses.
+    assert_eq!(failed_flushes(plan), ["b4", "b"]);
+}
+
+#[test]
+fn a_leave_fails_for_a_message_whose_relay_has_left_and_restarted() {
+    let plan = r#"{"seeds": ["b", "a"], "members": [
+      {"name": "a", "end": "Leave", "steps": [
+        {"Sleep": 6000},
+        {"Send": {"how": {"Tell": {"Named": "c"}}, "count": 1, "topics": ["t"]}},
+        {"Sleep": 4200},
+        {"Send": {"how": {"Tell": {"Named": "c"}}, "count": 1, "bytes": [100000], "topics": ["t"]}},
+        {"Sleep": 400}]},
+      {"name": "b", "end": "Leave", "reruns": 1, "last_stays": true, "steps": [
+        {"Sleep": 10250}]},
+      {"name": "c", "steps": [
+        {"Subscribe": {"inbox": {"topic": "t"}}}]}], "faults": [
+      {"kind": {"Firewall": ["c"]}, "member": "a"},
+      {"kind": "BlackHole", "member": "b", "at_ms": 10100, "for_ms": 5000}]}"#;
+    assert_eq!(failed_flushes(plan), ["a"]);
+}
+
 #[test]
 fn each_exemption_quotes_the_manual() {
     let words = |text: &str| {
