@@ -366,12 +366,11 @@ impl Facts<'_> {
         let mut idle_at = self.process(process).started + self.settle.max(4.0);
         let mut backlog: f64 = 0.0;
         for (at, what, bytes) in sent {
-            // A connection may have to be opened first.
-            if backlog == 0.0 {
-                idle_at = idle_at.max(at + 5.0 * self.round_trip);
-            }
-            backlog = (backlog - (at - idle_at).max(0.0) / self.transfer_time(1.0)).max(0.0) + bytes;
-            idle_at = idle_at.max(at);
+            backlog = (backlog - (at - idle_at).max(0.0) / self.transfer_time(1.0)).max(0.0);
+            // A connection may have to be opened first. Calls and messages have separate ones.
+            let opening = if backlog == 0.0 { 5.0 * self.round_trip } else { 0.0 };
+            idle_at = idle_at.max(at + opening);
+            backlog += bytes;
             backlogs.insert(what, backlog + fetched);
         }
         backlogs
