@@ -67,6 +67,14 @@ fn has_waited_for_relays(facts: &Facts<'_>, inbox: &Inbox, message: &Message) ->
         && inbox.items.iter().any(|(_, item)| matches!(item, Item::Missed { .. }))
 }
 
+/// Returns whether the leave of a process may have timed out.
+fn has_given_up(facts: &Facts<'_>, process: usize) -> bool {
+    // The end of `main` has no result, but its leave gives up after 4 s at the earliest.
+    let sender = facts.process(process);
+    let is_slow = sender.ending.zip(sender.ended).is_some_and(|(ending, ended)| ended - ending >= 4.0);
+    is_slow || facts.history.has_failed_leave(process)
+}
+
 /// The first switch that explains a violation counts, so the narrower ones come first.
 pub const SWITCHES: &[Switch] = &[
     Switch {
@@ -74,12 +82,7 @@ pub const SWITCHES: &[Switch] = &[
         fault: "If a leave times out, broadcasts and messages from before the join that have reached no member are not reported as missed.",
         laws: &[Law::Accounted],
         trigger: Trigger::Message(|facts, _, message| {
-            // The end of `main` has no result, but its leave gives up after 4 s at the earliest.
-            let sender = facts.process(message.process);
-            let is_slow =
-                sender.ending.zip(sender.ended).is_some_and(|(ending, ended)| ended - ending >= 4.0);
-            (message.is_broadcast() || message.is_joining)
-                && (is_slow || facts.history.has_failed_leave(message.process))
+            (message.is_broadcast() || message.is_joining) && has_given_up(facts, message.process)
         }),
     },
     Switch {
@@ -285,6 +288,31 @@ pub const SWITCHES: &[Switch] = &[
             has_restarted
                 && flush.began < sender.started + facts.settle
                 && receivers.any(|it| it.ending.is_some_and(|at| (sender.started..*end).contains(&at)))
+        }),
+    },
+    Switch {
+        name: "N28",
+        fault: "If a leave times out, subscribers get `Missed` only for about 1 000 topics among all of them.",
+        laws: &[Law::Accounted],
+        trigger: Trigger::Message(|facts, _, message| {
+            let history = facts.history;
+            let sent = history.messages.iter().filter(|it| it.process == message.process);
+            let topics: BTreeSet<&str> = sent.map(|it| it.topic.as_str()).collect();
+            let readers: BTreeSet<usize> = history.inboxes.iter().map(|it| it.process).collect();
+            has_given_up(facts, message.process) && topics.len() * readers.len() > 1_000
+        }),
+    },
+    Switch {
+        name: "N29",
+        fault: "Each gap among discarded broadcasts takes 12 s, so those of the next process overtake the ones behind it.",
+        laws: &[Law::Order],
+        trigger: Trigger::Pair(|facts, inbox, [first, second]| {
+            let is_second = |item: &Item| matches!(item, Item::Message(read, _) if std::ptr::eq(&facts.history.messages[*read], second));
+            let read_at = inbox.items.iter().find(|(_, item)| is_second(item)).map(|&(at, _)| at);
+            second.is_broadcast()
+                && first.process != second.process
+                && !facts.is_retained(second)
+                && read_at.is_some_and(|at| at - second.began >= 24.0)
         }),
     },
 ];
