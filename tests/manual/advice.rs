@@ -225,6 +225,8 @@ mod leader {
 
     /// The version of the program. Each start of a simulated process has its own statics.
     static HAS_LONGER_LEASE: AtomicBool = AtomicBool::new(false);
+    /// Lets an instance only vote until the first grant is over.
+    static CLAIMS_LATE: AtomicBool = AtomicBool::new(false);
 
     mod guide {
         example!("leader/rust");
@@ -232,6 +234,7 @@ mod leader {
         pub(super) async fn run(
             cluster: &super::Handle<super::Talk>,
             has_longer_lease: bool,
+            claims_late: bool,
         ) -> Result<(), Error> {
             #[allow(clippy::let_and_return, reason = "the page has a statement")]
             let mut config = example!("leader/config");
@@ -244,7 +247,11 @@ mod leader {
                     println!("{line}");
                 }
             });
-            Ok(be_candidate("it", cluster.locks(config)?, log).await?)
+            let locks = cluster.locks(config)?;
+            if claims_late {
+                tokio::time::sleep(Duration::from_secs(13)).await;
+            }
+            Ok(be_candidate("it", locks, log).await?)
         }
 
         #[test]
@@ -254,7 +261,8 @@ mod leader {
     }
 
     async fn work(cluster: &Handle<Talk>) -> Result<(), Error> {
-        guide::run(cluster, HAS_LONGER_LEASE.load(Ordering::Relaxed)).await
+        guide::run(cluster, HAS_LONGER_LEASE.load(Ordering::Relaxed), CLAIMS_LATE.load(Ordering::Relaxed))
+            .await
     }
 
     fn tokens(instance: &Instance) -> Vec<u64> {
@@ -264,19 +272,19 @@ mod leader {
     #[depth::large_test]
     fn a_replica_keeps_its_lock_while_each_voter_is_restarted_and_replaced() {
         sim_kernel::run(0..1, |sim| {
-            let voters = NAMES.map(|name| Instance::start(sim, name, main));
+            let voters = NAMES.map(|name| {
+                // So the replica gets the lock. After a restart, a voter competes at once.
+                let is_first_start = AtomicBool::new(true);
+                Instance::start(sim, name, move || {
+                    CLAIMS_LATE.store(is_first_start.swap(false, Ordering::Relaxed), Ordering::Relaxed);
+                    main()
+                })
+            });
             let replica = Instance::start(sim, "web-x2k4p", main);
             sleep(15 * SECOND);
-            // A restarted leader waits behind the others, so the lock reaches the replica.
-            for _ in &voters {
-                if tokens(&replica).is_empty() {
-                    voters.iter().max_by_key(|voter| tokens(voter).pop()).unwrap().restart();
-                    sleep(12 * SECOND);
-                }
-            }
-            let before = voters.each_ref().map(tokens);
+            assert_eq!(tokens(&replica).len(), 1);
             restart_and_replace_each(&voters, 12 * SECOND);
-            assert_eq!((tokens(&replica).len(), voters.each_ref().map(tokens)), (1, before));
+            assert_eq!((tokens(&replica).len(), voters.iter().flat_map(tokens).count()), (1, 0));
         });
     }
 
