@@ -294,12 +294,19 @@ pub const SWITCHES: &[Switch] = &[
         name: "N28",
         fault: "If a leave times out, subscribers get `Missed` only for about 1 000 topics among all of them.",
         laws: &[Law::Accounted],
-        trigger: Trigger::Message(|facts, _, message| {
+        trigger: Trigger::Message(|facts, inbox, message| {
             let history = facts.history;
             let sent = history.messages.iter().filter(|it| it.process == message.process);
             let topics: BTreeSet<&str> = sent.map(|it| it.topic.as_str()).collect();
-            let readers: BTreeSet<usize> = history.inboxes.iter().map(|it| it.process).collect();
-            has_given_up(facts, message.process) && topics.len() * readers.len() > 1_000
+            let readers = |topic| history.inboxes.iter().filter(|it| it.options().covers(topic)).count();
+            // Only the last messages depend on the leave.
+            let is_later = |(_, item): &(f64, Item)| {
+                matches!(item, Item::Message(read, _) if history.messages[*read].process == message.process
+                    && history.messages[*read].began > message.began)
+            };
+            has_given_up(facts, message.process)
+                && !inbox.items.iter().any(is_later)
+                && topics.into_iter().map(readers).sum::<usize>() > 1_000
         }),
     },
     Switch {
@@ -307,12 +314,15 @@ pub const SWITCHES: &[Switch] = &[
         fault: "Each gap among discarded broadcasts takes 12 s, so those of the next process overtake the ones behind it.",
         laws: &[Law::Order],
         trigger: Trigger::Pair(|facts, inbox, [first, second]| {
-            let is_second = |item: &Item| matches!(item, Item::Message(read, _) if std::ptr::eq(&facts.history.messages[*read], second));
-            let read_at = inbox.items.iter().find(|(_, item)| is_second(item)).map(|&(at, _)| at);
+            // The next process waits for as long as one gap takes, so only a second one lets it overtake.
+            let sender = facts.name(second.process);
+            let gaps = inbox.items.iter().filter(|(at, item)| {
+                matches!(item, Item::Missed { from, .. } if from == sender) && *at >= second.began + 12.0
+            });
             second.is_broadcast()
-                && first.process != second.process
+                && first.process > second.process
                 && !facts.is_retained(second)
-                && read_at.is_some_and(|at| at - second.began >= 24.0)
+                && gaps.count() > 1
         }),
     },
 ];
