@@ -120,18 +120,13 @@ impl Forwarded {
             CallEvent::Ack(from) => (from, Payload::new(Header::Ack { call }, Bytes::new())),
             CallEvent::Fault(None, _) | CallEvent::Done { .. } => return,
         };
-        let is_own = from == cx.id;
-        let wrap = |response: Payload| {
-            let wrapped = Payload::forward(from, 1, &[], response.encode());
-            if is_own { wrapped } else { wrapped.into_foreign() }
-        };
-        let response = wrap(response).on_topic(open.topic.raw());
+        let response = cx.wrap(from, 1, &[], response.encode()).on_topic(open.topic.raw());
         // Parts stay on one lane, so that none overtakes another.
         let lane = if open.parts.contains_key(&from) { Lane::Bulk } else { lane_for(response.size()) };
         if let Err(error) = cx.send(self.peer, lane, response) {
+            let error = cx.wrap(from, 1, &[], Payload::error(call, &CallError::unsent(error)).encode());
             // If this fails, too, the call ends at its deadline.
-            let _sent =
-                cx.send(self.peer, Lane::Quick, wrap(Payload::error(call, &CallError::unsent(error))));
+            let _sent = cx.send(self.peer, Lane::Quick, error);
         }
     }
 }

@@ -387,7 +387,8 @@ impl Context {
         unsent
     }
 
-    fn wrap(&self, author: MemberId, hops: u8, to: &[MemberId], message: Bytes) -> Payload {
+    /// Wraps an encoded message for its next hop, and marks it as foreign unless this member is its author.
+    pub(crate) fn wrap(&self, author: MemberId, hops: u8, to: &[MemberId], message: Bytes) -> Payload {
         let wrapped = Payload::forward(author, hops, to, message);
         if author == self.id { wrapped } else { wrapped.into_foreign() }
     }
