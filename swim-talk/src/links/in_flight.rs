@@ -249,7 +249,8 @@ impl<T: Transport> Links<T> {
     }
 
     /// Records what is lost with a link. A peer that leaves expects no response or broadcast, and its next process must not be
-    /// named for those. Messages still count, because the peer may have been only their relay.
+    /// named for those. Messages still count, because the peer may have been only their relay. A response that it was to relay does
+    /// not: its call fails at the caller.
     pub(super) fn lose_with_link(&mut self, member: MemberId, peer_leaves: bool, lost: Tally) {
         self.lose(member, if peer_leaves { Tally { transient: 0, ..lost } } else { lost });
     }
