@@ -67,6 +67,19 @@ fn has_waited_for_relays(facts: &Facts<'_>, inbox: &Inbox, message: &Message) ->
         && inbox.items.iter().any(|(_, item)| matches!(item, Item::Missed { .. }))
 }
 
+/// Returns the messages that an inbox has delivered, and that the sender of `message` has begun after it.
+fn delivered_after<'a>(
+    facts: &'a Facts<'_>,
+    inbox: &'a Inbox,
+    message: &'a Message,
+) -> impl Iterator<Item = &'a Message> {
+    let delivered = inbox.items.iter().filter_map(|(_, item)| match item {
+        Item::Message(number, _) => Some(&facts.history.messages[*number]),
+        _ => None,
+    });
+    delivered.filter(|it| it.process == message.process && it.began > message.began)
+}
+
 /// Returns whether the leave of a process may have timed out.
 fn has_given_up(facts: &Facts<'_>, process: usize) -> bool {
     // The end of `main` has no result, but its leave gives up after 4 s at the earliest.
@@ -104,12 +117,10 @@ pub const SWITCHES: &[Switch] = &[
         fault: "The last broadcasts of a process cause no `Missed` if none of them is retained.",
         laws: &[Law::Accounted],
         trigger: Trigger::Message(|facts, inbox, message| {
-            let is_later = |(_, item): &(f64, Item)| {
-                matches!(item, Item::Message(read, Some(_)) if facts.history.messages[*read].process == message.process
-                    && facts.history.messages[*read].began > message.began)
-            };
             let is_crowded = facts.history.bytes_sent() > 4e6 || facts.history.messages.len() > 1_000;
-            message.is_broadcast() && is_crowded && !inbox.items.iter().any(is_later)
+            message.is_broadcast()
+                && is_crowded
+                && !delivered_after(facts, inbox, message).any(Message::is_broadcast)
         }),
     },
     Switch {
@@ -300,12 +311,8 @@ pub const SWITCHES: &[Switch] = &[
             let topics: BTreeSet<&str> = sent.map(|it| it.topic.as_str()).collect();
             let readers = |topic| history.inboxes.iter().filter(|it| it.options().covers(topic)).count();
             // Only the last messages depend on the leave.
-            let is_later = |(_, item): &(f64, Item)| {
-                matches!(item, Item::Message(read, _) if history.messages[*read].process == message.process
-                    && history.messages[*read].began > message.began)
-            };
             has_given_up(facts, message.process)
-                && !inbox.items.iter().any(is_later)
+                && delivered_after(facts, inbox, message).next().is_none()
                 && topics.into_iter().map(readers).sum::<usize>() > 1_000
         }),
     },
