@@ -332,4 +332,23 @@ pub const SWITCHES: &[Switch] = &[
                 && gaps.count() > 1
         }),
     },
+    Switch {
+        name: "N30",
+        fault: "A publisher skips a subscriber while messages that this one is to relay fill their queue for over 10 s.",
+        laws: &[Law::Lossless],
+        trigger: Trigger::Message(|facts, inbox, message| {
+            // After the first wait, the publisher skips at once, until the queue has room.
+            let has_waited = |earlier: &Message| {
+                earlier.process == message.process
+                    && earlier.topic == message.topic
+                    && earlier.began <= message.began
+                    && earlier.accepted().is_some_and(|at| at > earlier.began + 10.0)
+            };
+            message.how.is_none()
+                && facts.plan.kb_per_second > 0
+                && counter(facts, inbox.process, "messages_forwarded") > Some(0)
+                && counter(facts, message.process, "queues_full") > Some(0)
+                && facts.history.messages.iter().any(has_waited)
+        }),
+    },
 ];
