@@ -383,7 +383,8 @@ impl Calling<'_> {
             // Manual: "lets handlers run until the timeout if the call is cancelled"
             if call.step.run_to_end
                 && due + facts.settle < self.deadline()
-                && due < facts.ending(inbox.process)
+                // The end of `main` drops a handler that is due in the same millisecond.
+                && due + 0.001 < facts.ending(inbox.process)
             {
                 let what = format!("has lost its handler at {}", self.member_of(handler));
                 verdict.demand(Law::RunsToEnd, handler.finished.is_some(), || self.violation(&what));

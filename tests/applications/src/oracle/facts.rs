@@ -367,7 +367,8 @@ impl Facts<'_> {
         let mut backlog: f64 = 0.0;
         for (at, what, bytes) in sent {
             backlog = (backlog - (at - idle_at).max(0.0) / self.transfer_time(1.0)).max(0.0);
-            // A connection may have to be opened first. Calls and messages have separate ones.
+            // Manual: "An idle connection closes after a minute (`link_idle`), so the next call takes four round trips."
+            // Calls and messages have separate connections. The fifth round trip is a margin.
             let opening = if backlog == 0.0 { 5.0 * self.round_trip } else { 0.0 };
             idle_at = idle_at.max(at + opening);
             backlog += bytes;
