@@ -337,18 +337,23 @@ pub const SWITCHES: &[Switch] = &[
         fault: "A publisher skips a subscriber while messages that this one is to relay fill their queue for over 10 s.",
         laws: &[Law::Lossless],
         trigger: Trigger::Message(|facts, inbox, message| {
-            // After the first wait, the publisher skips at once, until the queue has room.
-            let has_waited = |earlier: &Message| {
-                earlier.process == message.process
-                    && earlier.topic == message.topic
-                    && earlier.began <= message.began
-                    && earlier.accepted().is_some_and(|at| at > earlier.began + 10.0)
+            let history = facts.history;
+            let is_delivered = |number: usize| {
+                inbox.items.iter().any(|(_, item)| matches!(item, Item::Message(read, _) if *read == number))
             };
+            let published = history.messages.iter().enumerate().filter(|(_, it)| {
+                it.process == message.process
+                    && it.how.is_none()
+                    && it.topic == message.topic
+                    && it.began <= message.began
+            });
+            // The first of the lost messages has waited. The publisher skips the others at once, until the queue has room.
+            let mut lost = published.rev().take_while(|&(number, _)| !is_delivered(number));
             message.how.is_none()
+                && inbox.options().waits()
                 && facts.plan.kb_per_second > 0
                 && counter(facts, inbox.process, "messages_forwarded") > Some(0)
-                && counter(facts, message.process, "queues_full") > Some(0)
-                && facts.history.messages.iter().any(has_waited)
+                && lost.any(|(_, it)| it.accepted().is_some_and(|at| at > it.began + 10.0))
         }),
     },
 ];
