@@ -53,8 +53,8 @@ build_with_adapter() {
     done
 }
 
-# Sets TEST_SEED to a seed that no run has had, unless it is set. `thorough` takes it from the inputs of the step, so a second
-# attempt with the same code cannot pass by luck.
+# Sets TEST_SEED to a seed that no run has had, unless it is set. `thorough` takes it from the inputs of the step except
+# tests/applications, so a second attempt with the same code cannot pass by luck.
 choose_fresh_seed() {
     local fresh=$((RANDOM << 30 | RANDOM << 15))
     [ -z "${STEP_INPUTS-}" ] || fresh=$((16#${STEP_INPUTS:0:11}))
