@@ -475,6 +475,27 @@ def test_a_damaged_list_of_unset_fields_is_an_error():
         topic.decode_question(is_json, body[:-41] + b"\n")
 
 
+@pytest.mark.parametrize("alias", ["b", pydantic.AliasChoices("other", "b"), pydantic.AliasPath("b")], ids=str)
+@pytest.mark.parametrize("kind", [Any, list[Any]], ids=str)
+def test_any_does_not_hide_an_alias_that_names_another_field(kind, alias):
+    record = pydantic.create_model("Record", a=(kind, pydantic.Field(validation_alias=alias)), b=(list[int], ...))
+    topic, value = swim.Topic("t", record), record(b=[1])
+    assert topic.decode_question(*sent(topic, value)) == value
+    value.a = [2]
+    with pytest.raises(ValueError, match=r"\.a would arrive as \[1\], because its alias names another field"):
+        sent(topic, value)
+
+
+def test_fields_that_are_written_and_read_under_each_others_name_arrive_with_their_conversions():
+    class Swapped(pydantic.BaseModel, serialize_by_alias=True):
+        a: Any = pydantic.Field(alias="b")
+        b: Any = pydantic.Field(alias="a")
+
+    topic = swim.Topic("t", Swapped)
+    received = topic.decode_question(*sent(topic, Swapped(b=date(2026, 1, 7), a=(1, b"x"))))
+    assert (received.a, received.b) == ("2026-01-07", [1, "x"])
+
+
 # Without those that ask for a change, which `test_own_code.py` has.
 CONFIGS = {
     "alias_generator": [str.upper],

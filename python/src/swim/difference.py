@@ -66,7 +66,8 @@ class Comparison:
         if (parts := _parts(sent, arrived, kinds, path)) is not None:
             names = own_code.in_fields(made) | own_code.in_fields(sent_class) if self.trusts_own_code else ()
             trusted = {f"{path}.{name}" for name in names}
-            return next(filter(None, (inner.difference(*part) for part in parts if part[3] not in trusted)), None)
+            problem = next(filter(None, (inner.difference(*part) for part in parts if part[3] not in trusted)), None)
+            return problem if problem or inner.is_in_own_code else _mixed_up_field(sent, arrived, names, path)
         if inner.is_in_own_code or (not declared and type(sent) is not made and self._is_converted(sent, arrived)):
             return None
         if repr(sent) == repr(arrived):
@@ -138,6 +139,19 @@ def _is_converted_by_program(sent: Any, arrived: Any, name: str, by_library: Any
     if not isinstance(written, dict):
         return _is_equal(written, field)
     return _is_equal(written.get(name, written.get(made.model_fields[name].serialization_alias)), field)
+
+
+def _mixed_up_field(sent: Any, arrived: Any, trusted: abc.Container[str], path: str) -> str | None:
+    """Describe a field whose alias has fetched the value of another one. Inside `Any`, that looks like a conversion."""
+    made: Any = type(arrived)
+    if type(sent) is not made:
+        return None
+    for name in libraries.fields_with_ambiguous_alias(made):
+        before, after = (each.model_dump(mode="json", include={name}, warnings=False) for each in (sent, arrived))
+        if name not in trusted and before != after:
+            field = getattr(arrived, name)
+            return f"{path}.{name} would arrive as {field!r:.80}, because its alias names another field"
+    return None
 
 
 def _is_equal(sent: Any, arrived: Any) -> bool:

@@ -103,6 +103,19 @@ def field_info(kind: Any, name: str) -> Any:
     return (kind.model_fields if is_model(kind) else getattr(kind, "__pydantic_fields__", {})).get(name)
 
 
+@lru_cache(maxsize=1024)
+def fields_with_ambiguous_alias(kind: Any) -> list[str]:
+    """Return the fields of a model that are read under the name of another field."""
+    fields = kind.model_fields if is_model(kind) else {}
+    ambiguous = []
+    for name, field in fields.items():
+        choices = getattr(field.validation_alias, "choices", [field.validation_alias])
+        keys = {getattr(choice, "path", [choice])[0] for choice in choices}
+        if keys & (fields.keys() - {name}):
+            ambiguous.append(name)
+    return ambiguous
+
+
 def computed_fields(kind: Any) -> list[str]:
     """Return the names of a model's computed fields. Before pydantic 2.6, only instances have an attribute for them."""
     return list(kind.__pydantic_decorators__.computed_fields) if is_model(kind) else []
