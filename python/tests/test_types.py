@@ -486,6 +486,25 @@ def test_any_does_not_hide_an_alias_that_names_another_field(kind, alias):
         sent(topic, value)
 
 
+@pytest.mark.parametrize(
+    ("alias", "given", "expected"),
+    [
+        ("b", {"b": date(2026, 1, 7)}, "2026-01-07"),
+        (pydantic.AliasPath("b", 0), {"b": [date(2026, 1, 7)]}, "2026-01-07"),
+        (pydantic.AliasPath("b", 0), {"a": date(2026, 1, 7), "b": "text"}, "2026-01-07"),
+        (pydantic.AliasChoices("a", "b"), {"a": iter([1, 2]), "b": 3}, [1, 2]),
+    ],
+    ids=["copy", "part", "no such part", "own name first"],
+)
+def test_a_field_that_gets_its_own_value_despite_such_an_alias_arrives(alias, given, expected):
+    class Record(pydantic.BaseModel, populate_by_name=True):
+        a: Any = pydantic.Field(validation_alias=alias)
+        b: Any
+
+    topic = swim.Topic("t", Record)
+    assert topic.decode_question(*sent(topic, Record(**given))).a == expected
+
+
 def test_fields_that_are_written_and_read_under_each_others_name_arrive_with_their_conversions():
     class Swapped(pydantic.BaseModel, serialize_by_alias=True):
         a: Any = pydantic.Field(alias="b")

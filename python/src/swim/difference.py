@@ -144,14 +144,24 @@ def _is_converted_by_program(sent: Any, arrived: Any, name: str, by_library: Any
 def _mixed_up_field(sent: Any, arrived: Any, trusted: abc.Container[str], path: str) -> str | None:
     """Describe a field whose alias has fetched the value of another one. Inside `Any`, that looks like a conversion."""
     made: Any = type(arrived)
-    if type(sent) is not made:
-        return None
-    for name in libraries.fields_with_ambiguous_alias(made):
-        before, after = (each.model_dump(mode="json", include={name}, warnings=False) for each in (sent, arrived))
-        if name not in trusted and before != after:
-            field = getattr(arrived, name)
-            return f"{path}.{name} would arrive as {field!r:.80}, because its alias names another field"
+    for name, alias in libraries.foreign_aliases(made).items():
+        if name in trusted or not isinstance(sent, made):
+            continue
+        own, field = getattr(sent, name), getattr(arrived, name)
+        # A model that was built through the alias has the same value in both places.
+        with suppress(LookupError):  # without that part, the field is read by its name
+            if not _is_equal(own, field) and not _is_equal(own, _part_at(getattr(sent, alias[0]), alias[1:])):
+                return f"{path}.{name} would arrive as {field!r:.80}, because its alias names another field"
     return None
+
+
+def _part_at(value: Any, keys: list[Any]) -> Any:
+    """Follow keys and indexes through dicts and sequences. Raises `LookupError`."""
+    for key in keys:
+        if not isinstance(value, dict) and not (isinstance(value, list | tuple) and isinstance(key, int)):
+            raise LookupError(key)
+        value = value[key]
+    return value
 
 
 def _is_equal(sent: Any, arrived: Any) -> bool:
