@@ -475,17 +475,6 @@ def test_a_damaged_list_of_unset_fields_is_an_error():
         topic.decode_question(is_json, body[:-41] + b"\n")
 
 
-@pytest.mark.parametrize("alias", ["b", pydantic.AliasChoices("other", "b"), pydantic.AliasPath("b")], ids=str)
-@pytest.mark.parametrize("kind", [Any, list[Any]], ids=str)
-def test_any_does_not_hide_an_alias_that_names_another_field(kind, alias):
-    record = pydantic.create_model("Record", a=(kind, pydantic.Field(validation_alias=alias)), b=(list[int], ...))
-    topic, value = swim.Topic("t", record), record(b=[1])
-    assert topic.decode_question(*sent(topic, value)) == value
-    value.a = [2]
-    with pytest.raises(ValueError, match=r"\.a would arrive as \[1\], because its alias names another field"):
-        sent(topic, value)
-
-
 @pytest.mark.parametrize(
     ("alias", "given", "expected"),
     [
@@ -496,13 +485,19 @@ def test_any_does_not_hide_an_alias_that_names_another_field(kind, alias):
     ],
     ids=["copy", "part", "no such part", "own name first"],
 )
-def test_a_field_that_gets_its_own_value_despite_such_an_alias_arrives(alias, given, expected):
+def test_a_field_that_gets_its_own_value_arrives_although_its_alias_names_another(alias, given, expected):
     class Record(pydantic.BaseModel, populate_by_name=True):
         a: Any = pydantic.Field(validation_alias=alias)
         b: Any
 
     topic = swim.Topic("t", Record)
     assert topic.decode_question(*sent(topic, Record(**given))).a == expected
+
+
+def test_a_field_that_keeps_the_raw_input_of_another_arrives():
+    record = pydantic.create_model("Record", raw=(Any, pydantic.Field(validation_alias="ids")), ids=(list[int], ...))
+    topic = swim.Topic("t", record)
+    assert topic.decode_question(*sent(topic, record(ids=(1, 2)))).raw == [1, 2]
 
 
 def test_fields_that_are_written_and_read_under_each_others_name_arrive_with_their_conversions():
@@ -591,7 +586,17 @@ def models(draw):
     fields = {"a": (Annotated[one, draw(st.sampled_from(FIELD_OPTIONS))], draw(ones)), "b": (other, draw(others))}
     model = pydantic.create_model("Model", __config__=draw(options(CONFIGS)), **fields)
     given = draw(st.fixed_dictionaries({}, optional={"a": ones, "b": others}))
+    field = model.model_fields["a"]
+    # The check "can miss other changes in aliased `Any` fields", because they look like conversions to JSON types.
+    if one is Any and field.validation_alias:
+        reject()
+    # With different read and write aliases, a field arrives "as its default", which is equal but unset.
+    has_two_names = model.model_config.get("serialize_by_alias") and field.serialization_alias != field.validation_alias
+    if has_two_names and "a" in given and given["a"] == field.default:
+        reject()
     try:
+        # A known issue: "Receivers refuse a model with an invalid default".
+        model.model_validate({name: field[1] for name, field in fields.items()} | given, by_alias=False, by_name=True)
         return model, model.model_validate(given, by_alias=False, by_name=True)
     except pydantic.ValidationError:
         reject()
@@ -627,7 +632,8 @@ def test_with_any_options_of_its_library_a_value_arrives_equal_or_is_refused(pai
         try:
             message = sent(topic, value)
         except ValueError:
-            assert not is_restored_by_its_library(value)
+            # "The check always finds secrets", even one that its alias would restore from an equal field.
+            assert "SecretStr" in repr(value) or not is_restored_by_its_library(value)
             outcomes["refused"] += 1
             return
         received = topic.decode_question(*message)

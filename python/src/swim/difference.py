@@ -66,8 +66,7 @@ class Comparison:
         if (parts := _parts(sent, arrived, kinds, path)) is not None:
             names = own_code.in_fields(made) | own_code.in_fields(sent_class) if self.trusts_own_code else ()
             trusted = {f"{path}.{name}" for name in names}
-            problem = next(filter(None, (inner.difference(*part) for part in parts if part[3] not in trusted)), None)
-            return problem if problem or inner.is_in_own_code else _mixed_up_field(sent, arrived, names, path)
+            return next(filter(None, (inner.difference(*part) for part in parts if part[3] not in trusted)), None)
         if inner.is_in_own_code or (not declared and type(sent) is not made and self._is_converted(sent, arrived)):
             return None
         if repr(sent) == repr(arrived):
@@ -139,29 +138,6 @@ def _is_converted_by_program(sent: Any, arrived: Any, name: str, by_library: Any
     if not isinstance(written, dict):
         return _is_equal(written, field)
     return _is_equal(written.get(name, written.get(made.model_fields[name].serialization_alias)), field)
-
-
-def _mixed_up_field(sent: Any, arrived: Any, trusted: abc.Container[str], path: str) -> str | None:
-    """Describe a field whose alias has fetched the value of another one. Inside `Any`, that looks like a conversion."""
-    made: Any = type(arrived)
-    for name, alias in libraries.foreign_aliases(made).items():
-        if name in trusted or not isinstance(sent, made):
-            continue
-        own, field = getattr(sent, name), getattr(arrived, name)
-        # A model that was built through the alias has the same value in both places.
-        with suppress(LookupError):  # without that part, the field is read by its name
-            if not _is_equal(own, field) and not _is_equal(own, _part_at(getattr(sent, alias[0]), alias[1:])):
-                return f"{path}.{name} would arrive as {field!r:.80}, because its alias names another field"
-    return None
-
-
-def _part_at(value: Any, keys: list[Any]) -> Any:
-    """Follow keys and indexes through dicts and sequences. Raises `LookupError`."""
-    for key in keys:
-        if not isinstance(value, dict) and not (isinstance(value, list | tuple) and isinstance(key, int)):
-            raise LookupError(key)
-        value = value[key]
-    return value
 
 
 def _is_equal(sent: Any, arrived: Any) -> bool:

@@ -103,24 +103,6 @@ def field_info(kind: Any, name: str) -> Any:
     return (kind.model_fields if is_model(kind) else getattr(kind, "__pydantic_fields__", {})).get(name)
 
 
-@lru_cache(maxsize=1024)
-def foreign_aliases(kind: Any) -> dict[str, list[Any]]:
-    """Return the fields of a model that are read from another field, each with that one's name and a path inside it."""
-    if not is_model(kind):
-        return {}
-    fields = {name: field for name, field in kind.model_fields.items() if not field.exclude}
-    by_alias = kind.model_config.get("serialize_by_alias") and reads_by_name(kind)  # both need pydantic 2.11
-    writers = {(by_alias and field.serialization_alias) or name: name for name, field in fields.items()}
-    foreign = {}
-    for name, field in fields.items():
-        choices = getattr(field.validation_alias, "choices", [field.validation_alias])
-        paths = [getattr(choice, "path", [choice]) for choice in choices]
-        path = next((path for path in paths if path[0] in writers), None)
-        if path and writers[path[0]] != name:
-            foreign[name] = [writers[path[0]], *path[1:]]
-    return foreign
-
-
 def computed_fields(kind: Any) -> list[str]:
     """Return the names of a model's computed fields. Before pydantic 2.6, only instances have an attribute for them."""
     return list(kind.__pydantic_decorators__.computed_fields) if is_model(kind) else []
