@@ -114,7 +114,7 @@
 //! # Limits
 //!
 //! * Hosts share the statics of shared libraries (`.so`). What a closure shares between them needs
-//!   std's locks and channels: `parking_lot`, on which tokio waits with its feature `full`, cannot wake a thread of another host.
+//!   std's locks and channels: `parking_lot`, on which tokio may wait, cannot wake a thread of another host.
 //! * A host starts in the test's current directory, but with an empty `/tmp`, `/var/tmp` and `/run`. If your project is below one of
 //!   them, that directory is missing and relative paths fail, so use absolute paths.
 //! * Seeds exhaust the descriptors only of a process that has run for a second. To test a start without descriptors, use

@@ -1,4 +1,4 @@
-//! tokio with its feature `full` waits on `parking_lot`, whose queues each host has for itself.
+//! With its feature `parking_lot`, tokio waits in queues that each host has for itself.
 
 #[test]
 #[should_panic = "cannot wake a thread of another host: between hosts and the test, use the channels and locks of std"]
