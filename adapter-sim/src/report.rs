@@ -70,7 +70,7 @@ const ADVICE: [(&str, &str); 6] = [
     ("IO is disabled", "use `adapter_sim::net` in place of `tokio::net`, and no processes or signals"),
     ("within a runtime", "await in place of `block_on`: the member has a runtime"),
     ("Cannot drop a runtime", "make no runtime: the member has one"),
-    ("only when running on the multi-threaded runtime", "call `spawn_blocking` in place of `block_in_place`"),
+    ("cannot call `block_in_place`", "call `spawn_blocking` in place of `block_in_place`"),
 ];
 const WITHOUT_TOKIO: &str = "set `cluster.tokio = true`, or call `cluster.sleep`, `cluster.timeout` and `cluster.spawn` in place of tokio's";
 
