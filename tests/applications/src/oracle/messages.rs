@@ -444,7 +444,11 @@ impl Reading<'_> {
         let seeds = &facts.plan.seeds;
         let hits_seed =
             |fault: &Fault| seeds.contains(&fault.member) && seconds(fault.at_ms) <= message.began;
-        let is_early = message.is_joining || message.began < facts.process(sender).started + 4.0;
+        let timeout = facts.process(sender).started + 4.0;
+        // After a join that has timed out, the new cluster still has to meet the other one.
+        let has_timed_out = facts.process(sender).joined.is_some_and(|at| (at - timeout).abs() < 1e-3);
+        let meeting = if has_timed_out { facts.settle } else { 0.0 };
+        let is_early = message.is_joining || message.began < timeout + meeting;
         if is_early && seeds.len() > 1 && facts.plan.faults.iter().any(hits_seed) {
             return false;
         }
