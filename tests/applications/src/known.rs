@@ -356,4 +356,39 @@ pub const SWITCHES: &[Switch] = &[
                 && lost.any(|(_, it)| it.accepted().is_some_and(|at| at > it.began + 10.0))
         }),
     },
+    Switch {
+        name: "N31",
+        fault: "Messages are dropped uncounted if their relay cannot dial the receiver, and `Missed` arrives through another one.",
+        laws: &[Law::Counted],
+        trigger: Trigger::Message(|facts, inbox, message| {
+            let mut others = (0..facts.history.processes.len()).filter(|&other| other != message.process);
+            let is_detour = |relay| {
+                facts.is_blocked(relay, inbox.process)
+                    && counter(facts, relay, "messages_forwarded") > Some(0)
+            };
+            let next = delivered_after(facts, inbox, message).next().map_or(f64::INFINITY, |it| it.began);
+            let is_report = |(at, item): &(f64, Item)| {
+                matches!(item, Item::Missed { from, .. } if from == facts.name(message.process))
+                    && (message.began..next).contains(at)
+            };
+            facts.is_blocked(message.process, inbox.process)
+                && others.any(is_detour)
+                && inbox.items.iter().any(is_report)
+        }),
+    },
+    Switch {
+        name: "N32",
+        fault: "One-way jobs take most of a worker's time if they fill a small inbox that makes their senders wait.",
+        laws: &[Law::Share],
+        trigger: Trigger::Call(|facts, _| {
+            let history = facts.history;
+            let services = history.inboxes.iter().filter(|inbox| inbox.service().is_some());
+            // A limit of 0 stands for the default.
+            services.map(Inbox::options).any(|it| {
+                let has_too_many = (1..history.messages.len()).contains(&(it.max_messages as usize));
+                let has_too_much = (1.0..history.bytes_sent()).contains(&f64::from(it.max_bytes));
+                it.waits() && (has_too_many || has_too_much)
+            })
+        }),
+    },
 ];
