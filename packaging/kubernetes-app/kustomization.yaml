@@ -13,7 +13,7 @@ resources:
 images:
   - name: swim
     newName: registry.example.org/swim
-    newTag: "0.10.0"
+    newTag: "0.11.0"
 patches:
   # Voters need stable names and a volume, which the pods of a Deployment do not have.
   - target: { kind: StatefulSet, name: swim }

@@ -1,7 +1,7 @@
 # Three nodes that find each other by DNS. Write your registry below, at newName, and in these commands:
 #
-#   docker build -f packaging/Dockerfile -t registry.example.org/swim:0.10.0 .
-#   docker push registry.example.org/swim:0.10.0
+#   docker build -f packaging/Dockerfile -t registry.example.org/swim:0.11.0 .
+#   docker push registry.example.org/swim:0.11.0
 #   swim keygen --suite aes-256-gcm packaging/kubernetes/cluster.key
 #   kubectl apply -k packaging/kubernetes
 #
@@ -20,7 +20,7 @@ resources:
 images:
   - name: swim
     newName: registry.example.org/swim
-    newTag: "0.10.0"
+    newTag: "0.11.0"
 secretGenerator:
   - name: swim-keys
     files:
