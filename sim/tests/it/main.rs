@@ -22,6 +22,7 @@ mod recovery;
 mod releases;
 mod replays;
 mod routine;
+mod samples;
 mod scenarios;
 mod spreading;
 mod streams;
