@@ -153,7 +153,7 @@ mod guide_containers {
     }
 }
 
-/// `.ci/guides/follow` runs all three rounds, with real signals.
+/// `tests/hosts/guides/follow` runs all three rounds, with real signals.
 mod guide_keys {
     example!("keys/rust");
 

@@ -1,6 +1,6 @@
 //! Members across a real link with delay: their round trips beside the simulator's, and their throughput beside TCP's.
 //!
-//! One member runs in this process. The others run in another network namespace, which `.ci/long-link` creates.
+//! One member runs in this process. The others run in another network namespace, which `tests/hosts/long-link` creates.
 
 mod program;
 pub(crate) mod round_trips;

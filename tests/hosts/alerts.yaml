@@ -1,5 +1,5 @@
 # Tests of packaging/monitoring/alerts.yaml, for promtool. Each is a story.
-rule_files: [../packaging/monitoring/alerts.yaml]
+rule_files: [../../packaging/monitoring/alerts.yaml]
 evaluation_interval: 1m
 tests:
   - name: a member dies, stays dead for a day, and comes back

@@ -17,7 +17,7 @@ PATH = "/usr/sbin:/usr/bin:/sbin:/bin"
 
 def block(name: str) -> str:
     """Returns the code with this name in the manual, as `build` has extracted it; of a session, only the commands."""
-    code = (HERE.parents[1] / "target/ci/guides/blocks" / name).read_text()
+    code = (HERE.parents[2] / "target/ci/guides/blocks" / name).read_text()
     return "\n".join(re.findall(r"^\$ (.*)", code, re.MULTILINE)) or code
 
 

@@ -1,4 +1,4 @@
-//! A sharded service for `.ci/lossy-hosts`, which appends the function `serve_unless_lossy` of the manual.
+//! A sharded service for `tests/hosts/lossy`, which appends the function `serve_unless_lossy` of the manual.
 //!
 //! `shards NAME ADDRESS SEED` serves keys. With the name `web`, it calls 60 keys every 5 s, and prints how many calls failed.
 
