@@ -1,5 +1,5 @@
-# Runs the steps of .ci/run, each in its own job. A step installs what it needs.
-# This file has been linted (`.ci/run workflow`), but has never run on GitHub.
+# Runs the checks of .ci/run, which install what they need.
+# This file has been linted (`.ci/run lint workflow`), but has never run on GitHub.
 name: CI
 
 on:
@@ -25,54 +25,58 @@ defaults:
 env:
   # Clippy's lints and the counts of instructions depend on the compiler.
   RUSTUP_TOOLCHAIN: "1.100.1"
+  DEPTH: ${{ github.event_name == 'schedule' && '--weekly' || '' }}
 
 jobs:
-  # The gate for each change. The thorough steps too for the tag of a release and on request. All groups once a week.
+  # Each change gets a job for each step of the gate, and one for the advisories. A tag, a request and the weekly run get a job for
+  # each part of the release check, too, so that a failed part can be repeated alone.
   list:
     runs-on: ubuntu-latest
     timeout-minutes: 5
     outputs:
-      steps: ${{ steps.list.outputs.steps }}
+      checks: ${{ steps.list.outputs.checks }}
     steps:
       - uses: actions/checkout@v7
       - id: list
         env:
-          THOROUGH: ${{ github.ref_type == 'tag' || github.event_name == 'schedule' || github.event_name == 'workflow_dispatch' }}
-          WEEKLY: ${{ github.event_name == 'schedule' }}
+          RELEASE: ${{ github.ref_type == 'tag' || github.event_name == 'schedule' || github.event_name == 'workflow_dispatch' }}
         run: |
-          groups=(gate)
-          if [ "$THOROUGH" = true ]; then groups+=(thorough); fi
-          if [ "$WEEKLY" = true ]; then groups+=(weekly); fi
-          steps=$(for group in "${groups[@]}"; do bash .ci/run --list "$group" || exit; done | jq -cRn '[inputs] | unique')
-          echo "steps=$steps" >>"$GITHUB_OUTPUT"
+          list() {
+            bash .ci/run --list gate | cut -d ' ' -f 1
+            echo security advisories
+            if [ "$RELEASE" = true ]; then bash .ci/run ${DEPTH:+"$DEPTH"} --list release; fi
+          }
+          checks=$(list | jq -cRn '[inputs] | unique')
+          echo "checks=$checks" >>"$GITHUB_OUTPUT"
 
-  # The steps install packages of Debian 12, and create network namespaces as root.
-  step:
-    name: ${{ matrix.step }}
+  # The checks install packages of Debian, and create network namespaces as root.
+  check:
+    name: ${{ matrix.check }}
     needs: list
     strategy:
       fail-fast: false
       matrix:
-        step: ${{ fromJSON(needs.list.outputs.steps) }}
+        check: ${{ fromJSON(needs.list.outputs.checks) }}
     runs-on: ubuntu-latest
-    timeout-minutes: 190
+    timeout-minutes: 360
     container:
-      image: rust:1.100.1-bookworm
+      image: rust:1.100.1-trixie
       options: --privileged --init
     steps:
       - uses: actions/checkout@v7
+      - uses: actions/setup-node@v7
         with:
-          fetch-depth: 0 # the tests build earlier releases from their commits
+          node-version: 26 # for pyright
       - uses: mamba-org/setup-micromamba@v3
         with:
           init-shell: none
       # A test needs a link-local address. Docker turns IPv6 off for the interface that it adds to a container.
       - run: sysctl -w net.ipv6.conf.all.disable_ipv6=0
-      # The step `readme` clones the repository, which git then knows by its .git folder.
+      # `package readme` clones the repository, which git then knows by its .git folder.
       - run: git config --global --add safe.directory '*' && rustup component add clippy rustfmt
-      - run: bash .ci/run "$STEP"
+      - run: xargs bash .ci/run <<<"$DEPTH $CHECK"
         env:
-          STEP: ${{ matrix.step }}
+          CHECK: ${{ matrix.check }}
 
   native:
     strategy:
@@ -85,27 +89,15 @@ jobs:
       - run: git config --global core.autocrlf false # tests compare files
       - uses: actions/checkout@v7
       - run: rustup toolchain install --profile minimal "$RUSTUP_TOOLCHAIN"
-      - run: bash .ci/run native
-
-  advisories:
-    runs-on: ubuntu-latest
-    timeout-minutes: 30
-    container: rust:1.100.1-bookworm
-    steps:
-      - uses: actions/checkout@v7
-      - uses: mamba-org/setup-micromamba@v3
-        with:
-          init-shell: none
-      - run: git config --global --add safe.directory '*'
-      - run: bash .ci/run advisories
+      - run: bash .ci/run platforms native
 
   # For the tag of a release. The files stay with the run; a person uploads them, as CONTRIBUTING.md says.
-  release:
+  artifacts:
     if: github.ref_type == 'tag'
-    needs: [step, native, advisories]
+    needs: [check, native]
     runs-on: ubuntu-latest
     timeout-minutes: 120
-    container: rust:1.100.1-bookworm
+    container: rust:1.100.1-trixie
     steps:
       - uses: actions/checkout@v7
       - run: git config --global --add safe.directory '*'

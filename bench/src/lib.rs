@@ -100,7 +100,7 @@ enum Command {
         nodes: u32,
     },
     /// Count the round trips of a join, a call and more, on a real network and in the simulator, and fail if they differ.
-    /// `.ci/run long-link` creates the hosts
+    /// `.ci/run hosts long-link` creates the hosts
     RoundTrips {
         /// Host behind a short link, as NAMESPACE=IP
         short: FarHost,

@@ -1,4 +1,6 @@
-"""Follows the guide to Python's servers with the real programs. `.ci/run python-servers` installs them, and runs this.
+"""Follows the guide to Python's servers with the real programs.
+
+`.ci/run platforms python-servers` installs them, and runs this.
 
 Files and commands come from the page. Only its ports and hosts are replaced, by free ones on loopback.
 """

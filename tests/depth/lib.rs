@@ -4,8 +4,8 @@
 //! |---|---|---|
 //! | `quick` | an unoptimised build | a few seeds, and shallow models |
 //! | `full` | an optimised build | all fixed seeds, large clusters, statistics, root and outside programs |
-//! | `thorough` | the check of a release | more seeds, and deeper models |
-//! | `weekly` | the weekly job | as many as fit into some hours |
+//! | `thorough` | `.ci/run release` | more seeds, and deeper models |
+//! | `weekly` | `.ci/run --weekly release` | as many as fit into some hours |
 //!
 //! `TEST_SEED` is the first seed of each search, so it repeats a seed that a failure has printed.
 

@@ -1,4 +1,4 @@
-//! The program `swim` on Windows, which `.ci/run windows` runs under Wine.
+//! The program `swim` on Windows, which `.ci/run platforms windows` runs under Wine.
 
 #![cfg(windows)]
 #![forbid(unsafe_code)]

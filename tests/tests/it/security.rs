@@ -11,7 +11,7 @@ fn read(path: &Path) -> String {
     fs::read_to_string(path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
 }
 
-/// True if the test, scenario or step that a command of `threats.txt` runs exists.
+/// True if the test, scenario or part of a step that a command of `threats.txt` runs exists.
 fn exists(command: &str) -> bool {
     let is_optimized = command.contains(" --profile search");
     match command.replace(" --profile search", "").split(' ').collect::<Vec<_>>()[..] {
@@ -21,7 +21,9 @@ fn exists(command: &str) -> bool {
         ["cargo", "run", "-p", "sim", "--", "run", name] => {
             root().join(format!("sim/scenarios/{name}.txt")).is_file()
         }
-        [".ci/run", name] => root().join(".ci/steps").join(name).is_file(),
+        [".ci/run", step, part] => {
+            read(&root().join(".ci/steps").join(step)).contains(&format!("\npart_{part}() "))
+        }
         _ => false,
     }
 }
@@ -65,7 +67,7 @@ fn a_missing_test_is_detected() {
         "cargo test -p tests a_missing_test_is_detected",
         "cargo test -p tests no_such_test",
         "cargo run -p sim -- run none",
-        ".ci/run none",
+        ".ci/run lint none",
     ];
     assert_eq!(commands.map(exists), [true, false, false, false]);
 }

@@ -21,7 +21,7 @@ fn each_command_of_the_readme_is_run_by_a_test() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the workspace");
     let has =
         |file: &str, text: &str| fs::read_to_string(root.join(file)).is_ok_and(|all| all.contains(text));
-    // The next test runs the command of `openssl`, and `.ci/run readme` runs those of `cargo` and `pip`.
+    // The next test runs the command of `openssl`, and `.ci/run package readme` runs those of `cargo` and `pip`.
     let commands = readme_commands();
     for command in &commands {
         let is_run = ["openssl ", "cargo ", "pip "].iter().any(|start| command.starts_with(start));

@@ -1,4 +1,4 @@
-//! Checks `packaging/` against the program. `.ci/run operate` checks the syntax of its files.
+//! Checks `packaging/` against the program. `.ci/run hosts operate` checks the syntax of its files.
 
 use std::collections::BTreeSet;
 use std::fs;

@@ -1,6 +1,6 @@
 //! Interoperability with the systems that swim replaces: their unchanged programs exchange messages through a bridge.
 //!
-//! `SWIM_ORIGINALS` names a Python that has the packages of these systems; `.ci/run programs` makes one. Without it the
+//! `SWIM_ORIGINALS` names a Python that has the packages of these systems; `.ci/run test programs` makes one. Without it the
 //! tests are reported as ignored.
 
 mod call;

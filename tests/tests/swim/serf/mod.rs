@@ -1,7 +1,7 @@
 //! Interoperability with Serf: its clients command a node of swim, and the commands of swim an agent of Serf.
 //!
 //! It needs Debian's `serf`, and a Python with the package `serfclient` that `SWIM_SERF` names. Without them the trials
-//! are reported as ignored; `.ci/run programs` installs them. All sockets are on the loopback interface.
+//! are reported as ignored; `.ci/run test programs` installs them. All sockets are on the loopback interface.
 
 mod commands;
 mod moving;
