@@ -46,6 +46,7 @@ mod serve_dns;
 mod services;
 mod signals_and_output;
 mod state;
+mod stored;
 mod stores;
 mod traces;
 mod trouble;
