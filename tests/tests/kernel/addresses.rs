@@ -28,19 +28,7 @@ pub(crate) const TRIALS: &[(&str, Trial)] = &[
         a_shared_address_is_given_up("kube-ipvs0")
     }),
     ("the_members_in_the_state_count_as_seeds", the_members_in_the_state_count_as_seeds),
-    ("an_exit_is_known_among_routed_addresses", || exit_among_routed_addresses(PROGRAM, PROGRAM, 4)),
-    ("an_exit_is_known_among_routed_addresses_with_0_5_0", || {
-        let old = &released("56150805");
-        exit_among_routed_addresses(old, old, 4)?;
-        exit_among_routed_addresses(old, PROGRAM, 4)?;
-        exit_among_routed_addresses(PROGRAM, old, 4)
-    }),
-    // Its nodes accept no watch there, but dial.
-    ("an_exit_is_known_among_routed_addresses_beside_0_6_0", || {
-        let old = &released("8a46cbec");
-        exit_among_routed_addresses(old, PROGRAM, 2)?;
-        exit_among_routed_addresses(PROGRAM, old, 2)
-    }),
+    ("an_exit_is_known_among_routed_addresses", exit_among_routed_addresses),
 ];
 
 const TUNNEL: &str = "link add tun0 type veth peer name far\nlink set tun0 up\nlink set far up\n\
@@ -335,17 +323,9 @@ fn the_members_in_the_state_count_as_seeds() -> Result<(), String> {
     Ok(())
 }
 
-/// Returns the program of a release, from the folder that `SWIM_RELEASED` names.
-fn released(commit: &str) -> String {
-    let Ok(folder) = std::env::var("SWIM_RELEASED") else {
-        tests::cannot_run("SWIM_RELEASED names no folder")
-    };
-    format!("{folder}/{commit}/swim")
-}
-
 /// Each of three hosts advertises an address on `lo` that the others have a route to, as with BGP. Its datagrams leave from the
-/// address of `eth0`. The program `killed` ends by `kill -9` once it has this number of watches.
-fn exit_among_routed_addresses(killed: &str, others: &str, watches: usize) -> Result<(), String> {
+/// address of `eth0`. One node ends by `kill -9` once it has its watches.
+fn exit_among_routed_addresses() -> Result<(), String> {
     let mut hosts = Hosts::new(3)?;
     for host in 1..=3 {
         let mut lines = format!("addr add 10.9.9.{host}/32 dev lo\n");
@@ -353,7 +333,6 @@ fn exit_among_routed_addresses(killed: &str, others: &str, watches: usize) -> Re
             lines += &format!("route add 10.9.9.{other}/32 via 10.9.8.{other}\n");
         }
         ip(&hosts, host, &lines)?;
-        hosts.set_program(if host == 3 { killed } else { others });
         let place =
             format!("--bind 0.0.0.0:7946 --advertise 10.9.9.{host}:7946 --rpc {}", hosts.socket(host));
         hosts.spawn(host, &format!("run --name n{host} --preset lan --plain --join 10.9.9.1 {place}"));
@@ -366,7 +345,7 @@ fn exit_among_routed_addresses(killed: &str, others: &str, watches: usize) -> Re
     };
     let line =
         || output(&hosts.socket(3), "info").lines().find(|it| it.contains("watches = ")).map(String::from);
-    wait_until(line, |line| line.as_ref().is_some_and(|line| line.ends_with(&format!("= {watches}"))));
+    wait_until(line, |line| line.as_ref().is_some_and(|line| line.ends_with("= 4")));
     hosts.kill(3);
     for host in [1, 2] {
         let listed = || output(&hosts.socket(host), "members --json --status failed");

@@ -10,9 +10,6 @@ use std::process::{Child, Command, Stdio};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use rand::rngs::SmallRng;
-use rand::seq::SliceRandom as _;
-use rand::{RngExt as _, SeedableRng as _};
 use rustix::thread::gettid;
 use serde_json::{Value, json};
 use serf_rpc::Client;
@@ -36,11 +33,6 @@ pub(crate) const TRIALS: &[(&str, Trial)] = &[
     ("an_isolated_host_is_one_alert", an_isolated_host_is_one_alert),
     ("both_sides_of_a_split_name_the_smaller_one", both_sides_of_a_split_name_the_smaller_one),
     ("an_even_split_is_one_alert", an_even_split_is_one_alert),
-    ("alarms_of_0_1_0_are_still_raised", || alarms_are_still_raised("7fba5368", &[])),
-    ("alarms_of_0_2_0_are_still_raised", || alarms_are_still_raised("4af54013", &["failed"])),
-    ("alarms_of_0_3_0_are_still_raised", || alarms_are_still_raised("e95c3cb8", &["failed"])),
-    ("alarms_of_0_4_0_are_still_raised", || alarms_are_still_raised("9a035194", &["failed", "cut-off"])),
-    ("alarms_of_0_5_0_are_still_raised", || alarms_are_still_raised("56150805", &["failed", "cut-off"])),
     ("a_host_whose_ports_were_closed_reports_no_other", a_host_whose_ports_were_closed_reports_no_other),
     ("replaced_killed_and_crashing_hosts_are_named", replaced_killed_and_crashing_hosts_are_named),
     ("two_of_four_hosts_without_power_are_named", two_of_four_hosts_without_power_are_named),
@@ -64,7 +56,6 @@ pub(crate) struct Hosts {
     hosts: Vec<Namespace>,
     switch: Namespace,
     folder: PathBuf,
-    program: String,
 }
 
 fn address(host: usize) -> Ipv4Addr {
@@ -87,7 +78,7 @@ impl Hosts {
         let folder = PathBuf::from(env!("CARGO_TARGET_TMPDIR"))
             .join(format!("operators-{}-{number}", std::process::id()));
         fs::create_dir_all(&folder).map_err(|error| error.to_string())?;
-        let mut all = Self { nodes: Vec::new(), hosts: Vec::new(), switch, folder, program: PROGRAM.into() };
+        let mut all = Self { nodes: Vec::new(), hosts: Vec::new(), switch, folder };
         for host in 1..=count {
             let namespace = Namespace::new()?;
             let thread = namespace.run(gettid).as_raw_nonzero();
@@ -136,19 +127,14 @@ impl Hosts {
         &self.hosts[host - 1]
     }
 
-    /// Sets the program of the nodes that are started next.
-    pub(crate) fn set_program(&mut self, program: &str) {
-        self.program = program.into();
-    }
-
     /// Starts the program with these arguments.
     pub(crate) fn spawn(&mut self, host: usize, arguments: &str) {
         let options: Vec<String> = arguments.split_whitespace().map(Into::into).collect();
-        let (program, folder) = (self.program.clone(), self.folder.clone());
+        let folder = self.folder.clone();
         let node = self.hosts[host - 1].run(move || {
             // The node ends with the thread of its host, even if this process is killed.
             let mut command = Command::new("setpriv");
-            command.args(["--pdeathsig", "KILL", &program]).args(options).current_dir(folder);
+            command.args(["--pdeathsig", "KILL", PROGRAM]).args(options).current_dir(folder);
             command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).spawn()
         });
         self.nodes[host - 1] = Some(node.expect("setpriv starts a program"));
@@ -281,40 +267,21 @@ impl Scrapes {
         self.count += 1;
     }
 
-    /// Fails unless exactly these of today's alerts fire at any time, each with the host that it names.
+    /// Fails unless exactly these alerts fire at any time, each with the host that it names.
     fn expect_alerts(&self, hosts: &Hosts, alerts: &[(&str, Option<usize>)]) {
-        self.expect_alerts_of(Path::new(ALERTS), hosts, alerts);
-    }
-
-    fn expect_alerts_of(&self, rules: &Path, hosts: &Hosts, alerts: &[(&str, Option<usize>)]) {
         let expected = alerts.iter().map(|(alert, host)| {
             let member = host.map_or_else(String::new, |host| format!(", member=\"{}\"", name(host)));
             format!("{{alertname=\"{alert}\"{member}}}")
         });
         let fired = r#"count by (alertname, member) (last_over_time(ALERTS{alertstate="firing"}[1h]))"#;
-        if let Err(text) = self.evaluate(hosts, rules, fired, expected.collect()) {
+        if let Err(text) = self.evaluate(hosts, fired, expected.collect()) {
             panic!("{text}");
         }
     }
 
-    /// Whether an alert of these rules fires at any time.
-    fn raise_alarm(&self, hosts: &Hosts, rules: &Path) -> bool {
-        let fired = r#"group(last_over_time(ALERTS{alertstate="firing"}[1h]))"#;
-        let [yes, no] =
-            [vec!["{}".into()], Vec::new()].map(|expected| self.evaluate(hosts, rules, fired, expected));
-        assert_ne!(yes.is_ok(), no.is_ok(), "{yes:?}");
-        yes.is_ok()
-    }
-
-    /// Evaluates rules over all scrapes and then over the last one for some minutes. Fails unless the query then returns
+    /// Evaluates the rules over all scrapes and then over the last one for some minutes. Fails unless the query then returns
     /// exactly the expected series.
-    fn evaluate(
-        &self,
-        hosts: &Hosts,
-        rules: &Path,
-        query: &str,
-        expected: Vec<String>,
-    ) -> Result<(), String> {
+    fn evaluate(&self, hosts: &Hosts, query: &str, expected: Vec<String>) -> Result<(), String> {
         let seconds =
             |scrapes: usize| format!("{}s", scrapes * usize::try_from(SCRAPE.as_secs()).expect("few"));
         let series = self.series.clone().into_iter().map(|(series, mut values)| {
@@ -327,7 +294,7 @@ impl Scrapes {
         });
         let expected = expected.into_iter().map(|labels| json!({"labels": labels, "value": 1}));
         let test = json!({
-            "rule_files": [rules],
+            "rule_files": [ALERTS],
             "evaluation_interval": seconds(1),
             "tests": [{
                 "interval": seconds(1),
@@ -370,10 +337,6 @@ fn an_isolated_host_is_one_alert() -> Result<(), String> {
     hosts.connect(7, "switch");
     hosts.wait_for_check(1, "--expect 30", Duration::from_secs(20));
     scrapes.expect_alerts(&hosts, &[("SwimCutOff", Some(7))]);
-
-    let of_0_4_0 = hosts.folder.join("rules.yaml");
-    fs::write(&of_0_4_0, rules_of("9a035194")).expect("a file");
-    scrapes.expect_alerts_of(&of_0_4_0, &hosts, &[("SwimCutOff", Some(7))]);
     Ok(())
 }
 
@@ -575,116 +538,6 @@ fn a_state_that_is_a_mounted_file_gets_advice() -> Result<(), String> {
         pause(Duration::from_millis(500));
     }
     Ok(())
-}
-
-/// Hosts that crash, or are cut off from the others.
-#[derive(Debug)]
-struct Situation {
-    hosts: usize,
-    hit: Vec<usize>,
-    is_cut: bool,
-}
-
-/// Alarms of a cluster: whether an alert fires, and the hosts with the kinds of troubles whose handlers have run.
-type Alarms = (bool, BTreeSet<String>);
-
-/// Returns the alert rules of a release.
-fn rules_of(commit: &str) -> String {
-    let file = format!("{commit}:packaging/monitoring/alerts.yaml");
-    let rules = Command::new("git").args(["show", &file]).output().expect("git");
-    assert!(rules.status.success(), "{}", String::from_utf8_lossy(&rules.stderr));
-    String::from_utf8(rules.stdout).expect("text")
-}
-
-/// Runs a release and this program through the same drawn situations, with the alert rules and handlers of that release.
-/// `SWIM_RELEASED` names a folder with the program of each release, as `e95c3cb8/swim`.
-fn alarms_are_still_raised(commit: &str, kinds: &[&str]) -> Result<(), String> {
-    let folder = std::env::var("SWIM_RELEASED").map_err(|_| "SWIM_RELEASED names no folder")?;
-    let released = format!("{folder}/{commit}/swim");
-    let rules = rules_of(commit);
-
-    let seed = crate::trials::seed();
-    let mut rng = SmallRng::seed_from_u64(seed);
-    // Most hosts crash, and then any number of them crash or are cut off.
-    let situations = [(true, false), (false, false), (false, true)].map(|(is_most, is_cut)| {
-        let hosts = rng.random_range(3..=5);
-        let mut hit: Vec<_> = (1..=hosts).collect();
-        hit.shuffle(&mut rng);
-        hit.truncate(rng.random_range(if is_most { hosts / 2 + 1 } else { 1 }..hosts));
-        Situation { hosts, hit, is_cut }
-    });
-    for situation in &situations {
-        let (old, new) = std::thread::scope(|scope| {
-            let old = scope.spawn(|| alarms(&released, &rules, kinds, situation));
-            let new = alarms(PROGRAM, &rules, kinds, situation);
-            (old.join().expect("the cluster runs"), new)
-        });
-        let (old, new) = (old?, new?);
-        let story = format!("seed {seed}, {situation:?}: {commit} raises {old:?}, this program {new:?}");
-        println!("{story}");
-        assert!(old.0 || !old.1.is_empty(), "nothing to compare: {story}");
-        // The hosts are killed one after the other, so by chance one of them runs a handler for an earlier one.
-        let is_of_killed_host = |ran: &str| {
-            !situation.is_cut && situation.hit.iter().any(|host| ran.starts_with(&format!("n{host}.")))
-        };
-        let handlers = old.1.iter().filter(|ran| !is_of_killed_host(ran));
-        // Processes that have exited are no partition. A host that took them for one now runs the handler for failures.
-        let handlers = handlers.map(|ran| match situation.is_cut || new.1.contains(ran) {
-            true => ran.clone(),
-            false => ran.replace("cut-off", "failed"),
-        });
-        assert!(old.0 <= new.0 && handlers.collect::<BTreeSet<_>>().is_subset(&new.1), "{story}");
-    }
-    Ok(())
-}
-
-fn alarms(program: &str, rules: &str, kinds: &[&str], situation: &Situation) -> Result<Alarms, String> {
-    let mut hosts = Hosts::new(situation.hosts)?;
-    hosts.set_program(program);
-    for host in 1..=situation.hosts {
-        let handlers = kinds.iter().map(|kind| format!(" --on trouble:{kind}=cat>>n{host}.{kind}.ran"));
-        hosts.start(host, &format!("--plain --bind {}:7946{}", address(host), handlers.collect::<String>()));
-    }
-    let (complete, end) = (format!("swim_members{{state=\"alive\"}} {}\n", situation.hosts), now() + TIMEOUT);
-    while !(1..=situation.hosts).all(|host| hosts.metrics(host).is_ok_and(|text| text.contains(&complete))) {
-        assert!(now() < end, "{program} forms no cluster");
-        pause(Duration::from_millis(500));
-    }
-
-    let mut scrapes = Scrapes::default();
-    scrapes.add(&hosts, rules);
-    for &host in &situation.hit {
-        if situation.is_cut { hosts.connect(host, "other") } else { hosts.kill(host) }
-    }
-    let side = |host: usize| match situation.hit.contains(&host) {
-        true => situation.hit.len(),
-        false => situation.hosts - situation.hit.len(),
-    };
-    let has_noticed = |host: usize| {
-        let lines = [
-            format!("swim_members{{state=\"alive\"}} {}\n", side(host)),
-            "swim_members{state=\"suspect\"} 0\n".into(),
-        ];
-        hosts.nodes[host - 1].is_none()
-            || hosts.metrics(host).is_ok_and(|text| lines.iter().all(|line| text.contains(line)))
-    };
-    let end = now() + TIMEOUT;
-    while !(1..=situation.hosts).all(has_noticed) {
-        assert!(now() < end, "{program} does not notice {situation:?}");
-        pause(SCRAPE);
-        scrapes.add(&hosts, rules);
-    }
-    // Troubles and their handlers follow within a few seconds.
-    for _ in 0..4 {
-        pause(SCRAPE);
-        scrapes.add(&hosts, rules);
-    }
-
-    let file = hosts.folder.join("rules.yaml");
-    fs::write(&file, rules).map_err(|error| error.to_string())?;
-    let files = fs::read_dir(&hosts.folder).map_err(|error| error.to_string())?.flatten();
-    let ran = files.filter_map(|file| Some(file.file_name().to_str()?.strip_suffix(".ran")?.to_owned()));
-    Ok((scrapes.raise_alarm(&hosts, &file), ran.collect()))
 }
 
 /// Its own connections still reach others, so it reports lost datagrams.

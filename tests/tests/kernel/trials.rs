@@ -44,7 +44,7 @@ pub(crate) fn main() -> ExitCode {
     ExitCode::FAILURE
 }
 
-pub(crate) fn seed() -> u64 {
+fn seed() -> u64 {
     depth::first_seed().wrapping_add(1)
 }
 

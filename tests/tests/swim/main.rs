@@ -38,8 +38,8 @@ mod packaging;
 mod ports;
 mod process;
 mod reference;
-mod released;
 mod reload;
+mod restarts;
 mod scratch;
 mod serf;
 mod serve_dns;
@@ -59,7 +59,7 @@ fn main() -> std::process::ExitCode {
     const FIRST: [&str; 7] =
         ["lock_voters::", "serf::", "originals::", "trouble::", "zones::", "keys::", "services::"];
     let mut trials = tests::registered();
-    trials.extend([originals::trials(), released::trials(), serf::trials()].into_iter().flatten());
+    trials.extend([originals::trials(), restarts::trials(), serf::trials()].into_iter().flatten());
     trials.sort_by_key(|trial| {
         FIRST.iter().position(|module| trial.name().starts_with(module)).unwrap_or(FIRST.len())
     });

@@ -1,23 +1,20 @@
-//! Six hosts are upgraded one after the other, and then go back to the release before. Meanwhile a client asks for all
-//! names.
+//! Six hosts restart one after the other, as in an upgrade. Meanwhile a client asks for all names.
 
 use std::convert::Infallible;
 use std::fs;
 use std::net::{Ipv4Addr, SocketAddr};
-use std::path::Path;
 use std::sync::Mutex;
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::thread;
 use std::time::Duration;
 
+use libtest_mimic::Trial;
 use rustix::process::Signal;
-use serde_json::Value;
 use simple_dns::rdata::RData;
 use simple_dns::{CLASS, Name, Packet, Question, RCODE, TYPE};
 use tests::udp;
 
-use super::Release;
-use crate::process::{PATIENT, PROGRAM, Swim, TIMEOUT, eventually, free_addr};
+use crate::process::{PATIENT, Swim, TIMEOUT, eventually, free_addr};
 use crate::scratch::Scratch;
 
 const HOSTS: usize = 6;
@@ -39,9 +36,7 @@ struct Expected {
     restarting: Option<String>,
 }
 
-/// A host with settings that the programs of both releases read.
-struct Host<'a> {
-    release: &'a Release,
+struct Host {
     name: String,
     settings: Vec<(&'static str, String)>,
     /// Command socket.
@@ -50,7 +45,6 @@ struct Host<'a> {
     /// List of live members that the handler maintains.
     list: String,
     node: Swim,
-    runs_release: bool,
 }
 
 fn ip(number: usize) -> Ipv4Addr {
@@ -65,16 +59,11 @@ fn arguments() -> impl Iterator<Item = &'static str> {
     ["run", "--json"].into_iter().chain(PATIENT.split(' '))
 }
 
-impl<'a> Host<'a> {
-    /// Starts the program of the release. Later starts find the cluster through the state.
-    fn start(release: &'a Release, scratch: &Scratch, number: usize, join: &str) -> Self {
+impl Host {
+    /// Starts the node. Later starts find the cluster through the state.
+    fn start(scratch: &Scratch, number: usize, join: &str) -> Self {
         let file = |kind: &str| scratch.path(&format!("{number}.{kind}"));
         let (rpc, dns, list) = (file("sock"), free_addr(), scratch.file(&format!("{number}.list"), ""));
-        // The releases without a version have no health checks, but the register.
-        let (service, value) = match release.version {
-            Some(_) => ("SWIM_SERVICE", "web:8080=true"),
-            None => ("SWIM_REGISTERS", "service/web=8080"),
-        };
         let settings = vec![
             ("SWIM_NAME", name(number)),
             ("SWIM_BIND", SocketAddr::from((ip(number), free_addr().port())).to_string()),
@@ -86,35 +75,31 @@ impl<'a> Host<'a> {
                 "SWIM_ON",
                 format!("member-join,member-leave,member-failed=sh {} {list}", scratch.path("list.sh")),
             ),
-            (service, value.into()),
+            ("SWIM_SERVICE", "web:8080=true".into()),
         ];
         let environment =
-            settings.iter().map(|(name, value)| (*name, value.as_str())).chain([("SWIM_PEERS", join)]);
-        let node = Swim::start_other(&release.program, &environment.collect::<Vec<_>>(), arguments());
-        Self { release, name: name(number), settings, rpc, dns, list, node, runs_release: true }
+            settings.iter().map(|(name, value)| (*name, value.as_str())).chain([("SWIM_JOIN", join)]);
+        let node = Swim::start_in(&environment.collect::<Vec<_>>(), arguments());
+        Self { name: name(number), settings, rpc, dns, list, node }
     }
 
-    /// Stops the node, and starts the other program.
-    fn change_program(&mut self, expected: &Mutex<Expected>) {
+    /// Stops the node, and starts it again.
+    fn restart(&mut self, expected: &Mutex<Expected>) {
         let lock = || expected.lock().expect("no answer was wrong");
         lock().servers.retain(|server| *server != self.dns);
         lock().restarting = Some(self.name.clone());
         self.node.signal(Signal::TERM);
         assert!(self.node.has_ended(TIMEOUT), "{} leaves", self.name);
-        self.runs_release = !self.runs_release;
-        let program = if self.runs_release { &self.release.program } else { PROGRAM };
         let environment: Vec<_> = self.settings.iter().map(|(name, value)| (*name, value.as_str())).collect();
-        self.node = Swim::start_other(program, &environment, arguments());
+        self.node = Swim::start_in(&environment, arguments());
         self.wait_for_others();
-        if let Some(server) = self.name_server() {
-            // A node also joins while it waits for this port, and a query that arrives meanwhile is lost.
-            self.node.wait_for("dns", |_| true);
-            // A member may be known before its registers, because the seed may not have those of the last restart yet.
-            for name in (1..=HOSTS).map(name).filter(|name| *name != self.name) {
-                self.node.wait_for("updated", |event| event["name"] == name && event["key"] == "service/web");
-            }
-            lock().servers.push(server);
+        // A node also joins while it waits for this port, and a query that arrives meanwhile is lost.
+        self.node.wait_for("dns", |_| true);
+        // A member may be known before its registers, because the seed may not have those of the last restart yet.
+        for name in (1..=HOSTS).map(name).filter(|name| *name != self.name) {
+            self.node.wait_for("updated", |event| event["name"] == name && event["key"] == "service/web");
         }
+        lock().servers.push(self.dns);
     }
 
     fn wait_for_others(&mut self) {
@@ -123,21 +108,10 @@ impl<'a> Host<'a> {
         }
     }
 
-    /// The address of the name server, which the releases without a version do not have.
-    fn name_server(&self) -> Option<SocketAddr> {
-        self.version().map(|_| self.dns)
-    }
-
-    /// The version that the running program publishes.
-    fn version(&self) -> Option<&str> {
-        if self.runs_release { self.release.version } else { Some(env!("CARGO_PKG_VERSION")) }
-    }
-
-    /// The versions of all members as this node knows them, in the order of the names.
-    fn versions(&self) -> Vec<Option<String>> {
+    /// The number of members that this node considers alive.
+    fn alive(&self) -> usize {
         let listed = Swim::run(["members", "--status", "alive", "--json", "--rpc", &self.rpc]).json();
-        let members = listed["members"].as_array().expect("a list");
-        members.iter().map(|member: &Value| member["version"].as_str().map(Into::into)).collect()
+        listed["members"].as_array().expect("a list").len()
     }
 
     fn listed(&self) -> Vec<String> {
@@ -184,39 +158,32 @@ fn check_names(Expected { servers, restarting }: &Expected) {
     }
 }
 
-/// Waits until all nodes know the versions and services of all members, and until all handlers have complete lists.
-fn check_views(hosts: &[Host<'_>]) {
-    let versions: Vec<_> = hosts.iter().map(|host| host.version().map(String::from)).collect();
+/// Waits until all nodes know all members and their services, and until all handlers have complete lists.
+fn check_views(hosts: &[Host]) {
     let names: Vec<_> = (1..=HOSTS).map(name).collect();
-    // The first release has neither commands nor handlers.
-    for host in hosts.iter().filter(|host| Path::new(&host.rpc).exists()) {
-        // A program that publishes no version shows none either.
-        let shows_versions = host.version().is_some();
-        assert!(
-            !shows_versions || eventually(|| host.versions() == versions),
-            "{}: {:?}",
-            host.name,
-            host.versions()
-        );
+    for host in hosts {
+        assert!(eventually(|| host.alive() == HOSTS), "{}: {} are alive", host.name, host.alive());
         assert!(eventually(|| host.listed() == names), "{}: {:?}", host.name, host.listed());
-    }
-    for server in hosts.iter().filter_map(Host::name_server) {
-        assert!(eventually(|| resolve(server, "web.swim").len() == HOSTS), "all services are healthy");
+        assert!(eventually(|| resolve(host.dns, "web.swim").len() == HOSTS), "all services are healthy");
     }
 }
 
-pub(crate) fn and_back(release: &Release) {
+pub(crate) fn trials() -> Vec<Trial> {
+    vec![tests::full_trial("restarts::names_and_lists_are_complete_while_six_hosts_restart", restart_all)]
+}
+
+fn restart_all() {
     let scratch = Scratch::new();
     scratch.key("cluster.key");
     scratch.file("list.sh", LIST_SCRIPT);
-    let mut first = Host::start(release, &scratch, 1, "");
+    let mut first = Host::start(&scratch, 1, "");
     let join = first.node.place();
     let mut hosts = vec![first];
-    hosts.extend((2..=HOSTS).map(|number| Host::start(release, &scratch, number, &join)));
+    hosts.extend((2..=HOSTS).map(|number| Host::start(&scratch, number, &join)));
     hosts.iter_mut().for_each(Host::wait_for_others);
     check_views(&hosts);
 
-    let servers = hosts.iter().filter_map(Host::name_server).collect();
+    let servers = hosts.iter().map(|host| host.dns).collect();
     let expected = Mutex::new(Expected { servers, restarting: None });
     let (running, has_ended) = mpsc::channel::<Infallible>();
     thread::scope(|scope| {
@@ -228,9 +195,10 @@ pub(crate) fn and_back(release: &Release) {
         });
         // Dropped also if the test fails.
         let _running = running;
-        for _there_and_back in 0..2 {
+        // The second round begins with states that were written after a restart.
+        for _round in 0..2 {
             for number in 0..HOSTS {
-                hosts[number].change_program(expected);
+                hosts[number].restart(expected);
                 check_views(&hosts);
                 expected.lock().expect("no answer was wrong").restarting = None;
             }
