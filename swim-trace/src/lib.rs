@@ -63,15 +63,12 @@
 #![forbid(unsafe_code)]
 
 mod call;
-mod deprecated;
 mod encoding;
 mod initial_state;
 mod record;
 mod replay;
 
 pub use call::{Call, Digest, Output};
-#[allow(deprecated, reason = "exports them for earlier users")]
-pub use deprecated::{Birth, Recorder, Said};
 pub use initial_state::InitialState;
 pub use record::{RecordError, Recording, Stopped, record};
 pub use replay::{

@@ -15,14 +15,6 @@ use crate::initial_state::{Header, InitialState};
 
 /// First line of a trace. Increase the number with any change that this version could not read, such as a new [`Kind`].
 pub(crate) const MAGIC: &[u8] = b"swim trace 8\n";
-// Former formats, which remain readable; the module documentation of the crate lists the differences.
-pub(crate) const MAGIC_7: &[u8] = b"swim trace 7\n";
-pub(crate) const MAGIC_6: &[u8] = b"swim trace 6\n";
-pub(crate) const MAGIC_5: &[u8] = b"swim trace 5\n";
-pub(crate) const MAGIC_4: &[u8] = b"swim trace 4\n";
-pub(crate) const MAGIC_3: &[u8] = b"swim trace 3\n";
-pub(crate) const MAGIC_2: &[u8] = b"swim trace 2\n";
-pub(crate) const MAGIC_1: &[u8] = b"swim trace 1\n";
 /// Start of the first line in every format.
 pub(crate) const MAGIC_PREFIX: &[u8] = b"swim trace ";
 /// Version of this crate, which is part of the trace.

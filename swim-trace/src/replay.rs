@@ -8,9 +8,7 @@ use swim_core::{Addr, Config, Event, Identity, Instant, Key, Machine as _, Node,
 use crate::call::{Call, Output};
 use crate::encoding::{Named, Positional};
 use crate::initial_state::{Header, Secrets};
-use crate::record::{
-    MAGIC, MAGIC_1, MAGIC_2, MAGIC_3, MAGIC_4, MAGIC_5, MAGIC_6, MAGIC_7, MAGIC_PREFIX, Record, VERSION,
-};
+use crate::record::{MAGIC, MAGIC_PREFIX, Record, VERSION};
 
 /// A trace written by [`record`](crate::record).
 #[derive(Clone, Debug)]
@@ -74,15 +72,15 @@ impl<'a> Trace<'a> {
     ///
     /// [`TraceError`], if the trace cannot be replayed at all.
     pub fn parse(bytes: &'a [u8]) -> Result<Self, TraceError> {
-        if ![MAGIC_1, MAGIC_2, MAGIC_3, MAGIC_4, MAGIC_5, MAGIC_6, MAGIC_7, MAGIC]
-            .iter()
-            .any(|magic| bytes.starts_with(magic))
-        {
-            return Err(if Self::recognise(bytes) { TraceError::OtherFormat } else { TraceError::NoTrace });
-        }
+        let format = match bytes.strip_prefix(MAGIC_PREFIX) {
+            // The documentation of the crate lists how the formats differ.
+            Some([format @ b'1'..=b'8', b'\n', ..]) => *format,
+            Some(_) => return Err(TraceError::OtherFormat),
+            None => return Err(TraceError::NoTrace),
+        };
         let mut records = Records { bytes, at: MAGIC.len() };
         let version: &str = records.frame().map_err(|_| TraceError::Header { version: None })?;
-        let start = if bytes.starts_with(MAGIC_1) {
+        let start = if format == b'1' {
             records.frame().map(|(Positional(settings), header)| (*settings, header))
         } else {
             records.frame()

@@ -269,7 +269,7 @@ fn a_comparison_continues_after_a_difference_and_counts_the_others() {
 }
 
 #[test]
-fn a_trace_of_the_first_release_can_be_replayed() {
+fn the_positional_settings_of_format_1_are_read() {
     let bytes = include_bytes!("format-1.trace");
     assert!(bytes.starts_with(b"swim trace 1\n"));
     let trace = Trace::parse(bytes).expect("a trace");
@@ -281,7 +281,7 @@ fn a_trace_of_the_first_release_can_be_replayed() {
         }
     };
     let replayed = trace.compare(&[key()], watch).expect("all keys are there");
-    // Only the inputs are compatible. The outputs of this release may differ.
+    // Only the inputs are compatible. The outputs may differ.
     assert_eq!(replayed.ending, Ending::Whole);
     let mut config = Config::local();
     config.datagram_limit = 1_400;

@@ -83,28 +83,6 @@ fn a_service_that_was_started_by_its_former_name_responds() {
     assert_eq!(tokio.block_on(sum!(adapter_tokio)).expect("an answer"), 3);
 }
 
-/// In earlier releases a recorder was a machine around the node.
-#[test]
-fn a_recorder_records_a_node() {
-    use swim_core::{ClusterId, Config, Epoch, Instant, Keyring, Local, Machine as _, Name};
-    use swim_trace::{Birth, Recorder, Trace};
-
-    let name = Name::new("alice").expect("a name");
-    let addr = SocketAddr::from(([127, 0, 0, 1], 7001));
-    let local = Local::new(ClusterId::from_name("docs"), name, addr, Epoch::default());
-    let (config, keyring) = (Config::lan(), Keyring::plain());
-    let birth = Birth { config, local, keyring, seed: [7; 32], now: Instant::ZERO, snapshot: None };
-    let file = std::env::temp_dir().join(format!("swim-former-{}.trace", std::process::id()));
-    let mut recorder = Recorder::create(&file, 1 << 20, &birth).expect("a recorder");
-    recorder.set(Instant::ZERO, "role", b"web").expect("there is room");
-    recorder.handle_timeout(Instant::ZERO);
-    assert!(recorder.stopped().is_none() && recorder.local().register("role").is_some());
-    let trace = std::fs::read(&file).expect("a trace");
-    std::fs::remove_file(&file).expect("it is there");
-    let replayed = Trace::parse(&trace).expect("a trace").replay(&[], |_, _| {}).expect("no key is needed");
-    assert_eq!((replayed.calls, replayed.node.local().register("role")), (2, Some(&b"web"[..])));
-}
-
 #[test]
 fn a_builder_can_be_shared_and_unwound() {
     fn shared<T: Send + Sync + std::panic::UnwindSafe + std::panic::RefUnwindSafe>(builder: T) -> T {
