@@ -13,8 +13,6 @@ const SECOND: Duration = Duration::from_secs(1);
 /// Time from one event to the next, unless it takes longer to spread.
 const SPACING: Duration = Duration::from_secs(2);
 const TIMEOUT: Duration = Duration::from_secs(20);
-/// Traffic that is allowed, as a multiple of that of release 0.7.0.
-const TRAFFIC_MAX: f64 = 1.15;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Workload {
@@ -25,38 +23,38 @@ enum Workload {
     Deployment,
 }
 
-/// Members, seconds between the writes of each, and the datagrams and bytes of a node-second with release 0.7.0.
+/// Members, seconds between the writes of each, and the maximum datagrams and bytes of a node-second.
 type Case = (u32, u32, Workload, [f64; 2]);
 
 const CASES: &[Case] = &[
-    (16, 1, Workload::Tag, [31.9, 16_473.0]),
-    (16, 1, Workload::KeyValue, [31.9, 18_629.0]),
-    (16, 10, Workload::Tag, [24.0, 3_239.0]),
-    (16, 10, Workload::KeyValue, [24.0, 3_474.0]),
-    (16, 60, Workload::Tag, [13.0, 1_346.0]),
-    (16, 60, Workload::KeyValue, [13.0, 1_386.0]),
-    (64, 1, Workload::Tag, [30.9, 32_829.0]),
-    (64, 1, Workload::KeyValue, [31.0, 33_138.0]),
-    (64, 10, Workload::Tag, [28.4, 9_380.0]),
-    (64, 10, Workload::KeyValue, [28.1, 10_340.0]),
-    (64, 60, Workload::Tag, [21.9, 2_984.0]),
-    (64, 60, Workload::KeyValue, [22.0, 3_190.0]),
-    (256, 1, Workload::Tag, [33.0, 35_106.0]),
-    (256, 1, Workload::KeyValue, [32.5, 34_761.0]),
-    (256, 10, Workload::Tag, [22.6, 25_383.0]),
-    (256, 10, Workload::KeyValue, [22.6, 25_425.0]),
-    (256, 60, Workload::Tag, [26.4, 8_250.0]),
-    (256, 60, Workload::KeyValue, [26.4, 9_134.0]),
-    (1_000, 60, Workload::Tag, [21.3, 23_549.0]),
-    (1_000, 60, Workload::KeyValue, [21.2, 23_663.0]),
-    (64, 10, Workload::Deployment, [28.9, 9_730.0]),
+    (16, 1, Workload::Tag, [36.7, 18_944.0]),
+    (16, 1, Workload::KeyValue, [36.7, 21_423.0]),
+    (16, 10, Workload::Tag, [27.6, 3_725.0]),
+    (16, 10, Workload::KeyValue, [27.6, 3_995.0]),
+    (16, 60, Workload::Tag, [14.9, 1_548.0]),
+    (16, 60, Workload::KeyValue, [14.9, 1_594.0]),
+    (64, 1, Workload::Tag, [35.5, 37_753.0]),
+    (64, 1, Workload::KeyValue, [35.6, 38_109.0]),
+    (64, 10, Workload::Tag, [32.7, 10_787.0]),
+    (64, 10, Workload::KeyValue, [32.3, 11_891.0]),
+    (64, 60, Workload::Tag, [25.2, 3_432.0]),
+    (64, 60, Workload::KeyValue, [25.3, 3_668.0]),
+    (256, 1, Workload::Tag, [37.9, 40_372.0]),
+    (256, 1, Workload::KeyValue, [37.4, 39_975.0]),
+    (256, 10, Workload::Tag, [26.0, 29_190.0]),
+    (256, 10, Workload::KeyValue, [26.0, 29_239.0]),
+    (256, 60, Workload::Tag, [30.4, 9_488.0]),
+    (256, 60, Workload::KeyValue, [30.4, 10_504.0]),
+    (1_000, 60, Workload::Tag, [24.5, 27_081.0]),
+    (1_000, 60, Workload::KeyValue, [24.4, 27_212.0]),
+    (64, 10, Workload::Deployment, [33.2, 11_190.0]),
 ];
 
 pub(super) fn run(effort: Effort) -> Vec<Row> {
     CASES.iter().filter(|case| case.0 <= effort.pick(16, 1_000)).flat_map(measure).collect()
 }
 
-fn measure(&(members, seconds, workload, earlier): &Case) -> [Row; 3] {
+fn measure(&(members, seconds, workload, [datagrams_max, bytes_max]): &Case) -> [Row; 3] {
     let mut busy = Busy::new(members, SECOND * seconds, workload);
     let samples = if members > 64 { 5 } else { 15 };
     let start = busy.nodes.now();
@@ -83,9 +81,9 @@ fn measure(&(members, seconds, workload, earlier): &Case) -> [Row; 3] {
         news = news
             .demand("p50 25, 25, 50, 50 ms", targets.iter().all(|&(time, most)| at_most(time, MS * most)));
     }
-    let is_met = datagrams <= TRAFFIC_MAX * earlier[0] && bytes <= TRAFFIC_MAX * earlier[1];
+    let is_met = datagrams <= datagrams_max && bytes <= bytes_max;
     let cost = Row::new("  datagrams and bytes per node-second", 1, format!("{datagrams:.1}, {bytes:.0}"))
-        .demand(format!("<= {TRAFFIC_MAX} x ({:.1}, {:.0})", earlier[0], earlier[1]), is_met);
+        .demand(format!("<= {datagrams_max:.1}, {bytes_max:.0}"), is_met);
     [news, Row::new("  a routine value, or a later one", samples, format!("p50 {} ms", ms(routine))), cost]
 }
 

@@ -177,7 +177,7 @@ pub const MEASURES: &[Measure] = &[
     Measure {
         name: "busy",
         about: "each member keeps rewriting a value: other news is known everywhere\n\
-                Traffic is compared with that of release 0.7.0. Of key-values only the gossip is simulated, without their links.",
+                Of key-values only the gossip is simulated, without their links.",
         run: |trial| busy::run(trial.effort),
     },
     Measure {
