@@ -1,31 +1,13 @@
-//! Puts the scenarios of `scenarios/` into the library, so that the binary needs no files, and says which commit it is.
+//! Puts the scenarios of `scenarios/` into the library, so that the binary needs no files.
 
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::{env, fs};
 
 fn main() {
     println!("cargo::rerun-if-changed=build.rs");
     if env::var_os("CARGO_FEATURE_SCENARIOS").is_some() {
         library();
-        commit();
     }
-}
-
-/// The commit of a release; a debug build would have to be made anew after every commit.
-fn commit() {
-    let is_release = env::var_os("PROFILE").is_some_and(|profile| profile == "release");
-    let known = is_release.then(|| git(&["rev-parse", "--short=12", "HEAD"])).flatten();
-    if let Some(log) = known.as_ref().and_then(|_| git(&["rev-parse", "--git-path", "logs/HEAD"])) {
-        println!("cargo::rerun-if-changed={log}");
-    }
-    println!("cargo::rustc-env=SIM_COMMIT={}", known.as_deref().unwrap_or("unknown"));
-}
-
-/// What it prints; `None` without git or outside of a repository.
-fn git(line: &[&str]) -> Option<String> {
-    let output = Command::new("git").args(line).output().ok().filter(|output| output.status.success())?;
-    Some(String::from_utf8(output.stdout).ok()?.trim().to_owned())
 }
 
 fn library() {

@@ -122,9 +122,9 @@
 
 #![forbid(unsafe_code)]
 
-#[cfg(feature = "scenarios")]
-mod deprecated;
 mod engine;
+#[doc(hidden)]
+pub mod internal;
 #[cfg(feature = "laws")]
 pub mod laws;
 #[cfg(feature = "scenarios")]
@@ -134,43 +134,14 @@ mod search;
 #[cfg(feature = "scenarios")]
 mod world;
 
-#[cfg(feature = "laws")]
-#[doc(hidden)]
-pub use laws as check;
 #[cfg(feature = "scenarios")]
 pub use play::{jsonl::JsonLines, page, scenario};
 #[cfg(feature = "scenarios")]
-pub use search::{channels, lossy, networks, thefts};
+pub use search::{channels, lossy, messages, networks, swarm, thefts};
 // The measurements of the commands `sim quality` and `sim table`.
 #[cfg(feature = "scenarios")]
 #[doc(hidden)]
 pub use search::{quality, table};
-#[cfg(feature = "scenarios")]
-#[allow(deprecated, reason = "released programs use them")]
-pub use {
-    deprecated::{Build, Replay, swarm::shrink},
-    play::scenario::SHRINK_RUNS_MAX,
-};
-
-/// Members that exchange messages under random faults.
-#[cfg(feature = "scenarios")]
-#[allow(deprecated, reason = "released programs use them")]
-pub mod messages {
-    pub use crate::deprecated::messages::*;
-    pub use crate::search::messages::*;
-}
-
-/// Clusters under random faults of all kinds.
-#[cfg(feature = "scenarios")]
-#[allow(deprecated, reason = "released programs use them")]
-pub mod swarm {
-    pub use crate::deprecated::swarm::*;
-    pub use crate::search::swarm::*;
-}
-/// Clusters with identities, and an attacker that has one of them.
-#[cfg(feature = "scenarios")]
-#[allow(deprecated, reason = "released programs use them")]
-pub use deprecated::thieves;
 #[cfg(feature = "scenarios")]
 pub use world::{
     Nodes,
@@ -193,7 +164,3 @@ pub use engine::network::{Damage, Link, Network, Passage, Rule, Traffic, Verdict
 pub use engine::seed::{Rng, Seed};
 pub use engine::streams::{Kernel, StreamFaults};
 pub use engine::trace::TraceHash;
-
-/// Earlier name of [`ExternalPeer`].
-#[deprecated(note = "renamed to `ExternalPeer`")]
-pub type Guest = ExternalPeer;

@@ -4,7 +4,7 @@
 mod layers;
 
 /// Each module may use those before it.
-const LAYERS: &[&[&str]] = &[&["engine"], &["laws"], &["world"], &["play"], &["search"], &["deprecated"]];
+const LAYERS: &[&[&str]] = &[&["engine"], &["laws"], &["world"], &["play"], &["search"], &["internal"]];
 
 #[test]
 fn no_part_uses_one_that_stands_beside_or_above_it() {

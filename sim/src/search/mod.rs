@@ -2,10 +2,10 @@
 
 pub mod channels;
 pub mod lossy;
-pub(crate) mod messages;
+pub mod messages;
 pub mod networks;
 pub mod quality;
-pub(crate) mod swarm;
+pub mod swarm;
 pub mod table;
 mod test_cluster;
 pub mod thefts;

@@ -14,7 +14,7 @@ use crate::play::scenario::{Scenario, Time, nodes};
 use crate::{NodeId, Rng, Seed};
 
 /// The child of a run's seed that decides its scenario.
-pub(crate) const CHILD: u64 = 45;
+const CHILD: u64 = 45;
 
 /// The scenario of this seed.
 #[must_use]
@@ -55,33 +55,33 @@ pub fn text(seed: u64) -> String {
 
 /// A theft, and what else happens.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Theft {
-    pub(crate) members: u32,
-    pub(crate) suite: &'static str,
-    pub(crate) loss_percent: u64,
-    pub(crate) max_direct: u32,
+struct Theft {
+    members: u32,
+    suite: &'static str,
+    loss_percent: u64,
+    max_direct: u32,
     /// Gets a new identity before the theft, so that the thief knows an outdated certificate.
-    pub(crate) renewed: Option<NodeId>,
-    pub(crate) stolen: NodeId,
+    renewed: Option<NodeId>,
+    stolen: NodeId,
     /// Whether the stolen host runs beside the thief.
-    pub(crate) host_runs: bool,
+    host_runs: bool,
     /// Interval at which the thief acts.
-    pub(crate) every_ms: u64,
+    every_ms: u64,
     /// Gets a new address during the theft.
-    pub(crate) moved: Option<NodeId>,
-    pub(crate) until_ban_ms: u64,
+    moved: Option<NodeId>,
+    until_ban_ms: u64,
     /// Is given the ban.
-    pub(crate) told: NodeId,
+    told: NodeId,
     /// Is down while the ban spreads, and restarts from an earlier snapshot.
-    pub(crate) away: Option<NodeId>,
+    away: Option<NodeId>,
     /// Members that are cut off while the ban spreads, and for how much longer.
-    pub(crate) cut: Vec<NodeId>,
-    pub(crate) cut_ms: u64,
+    cut: Vec<NodeId>,
+    cut_ms: u64,
 }
 
 impl Theft {
     /// Returns the text of its scenario.
-    pub(crate) fn text(&self, seed: u64) -> String {
+    fn text(&self, seed: u64) -> String {
         let Self { members, suite, loss_percent: loss, max_direct, stolen, told, ref cut, .. } = *self;
         let mut text = format!(
             "# seed {seed}: a thief among {members} members\n\n\

@@ -2,15 +2,16 @@
 
 /// Declares an enum with the word for each variant that scenarios use.
 macro_rules! named_enum {
-    ($(#[$meta:meta])* pub enum $name:ident { $($(#[$attribute:meta])* $variant:ident = $word:literal,)+ }) => {
+    ($(#[$meta:meta])* $vis:vis enum $name:ident { $($(#[$attribute:meta])* $variant:ident = $word:literal,)+ }) => {
         $(#[$meta])*
-        pub enum $name {
+        $vis enum $name {
             $($(#[$attribute])* $variant,)+
         }
 
+        #[allow(dead_code, reason = "each enum needs only some of these items")]
         impl $name {
             /// All of them.
-            pub const ALL: [Self; [$($word),+].len()] = [$(Self::$variant),+];
+            $vis const ALL: [Self; [$($word),+].len()] = [$(Self::$variant),+];
             /// All of them, with their words.
             pub(crate) const NAMED: &[(&str, Self)] = &[$(($word, Self::$variant)),+];
 
@@ -33,7 +34,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
-use serde::{Deserialize, Serialize};
 use swim_codec::Message;
 use swim_core::{
     Addr, BanOutcome, Instant, Key, Keyring, KeyringError, Membership as _, Node, OperatorKey, State,
@@ -583,10 +583,8 @@ pub(crate) fn exit<M: Participant>(cluster: &mut Cluster<M>, node: NodeId) {
 }
 
 /// Kind of a datagram's first message, for faults that apply only to some datagrams.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-#[allow(missing_docs, reason = "these are the messages of swim-codec")]
-pub enum MessageKind {
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum MessageKind {
     Ping,
     PingReq,
     Ack,
@@ -599,24 +597,6 @@ pub enum MessageKind {
     Coordinate,
     Challenge,
     Echo,
-}
-
-impl MessageKind {
-    /// All of them.
-    pub const ALL: [Self; 12] = [
-        Self::Ping,
-        Self::PingReq,
-        Self::Ack,
-        Self::Nack,
-        Self::Claim,
-        Self::Register,
-        Self::Digest,
-        Self::Want,
-        Self::Sync,
-        Self::Coordinate,
-        Self::Challenge,
-        Self::Echo,
-    ];
 }
 
 impl From<&Message<'_>> for MessageKind {

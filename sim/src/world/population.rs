@@ -5,7 +5,6 @@ use std::ops::{Deref, DerefMut};
 use std::rc::Rc;
 use std::time::Duration;
 
-use serde::{Deserialize, Serialize};
 use swim_codec::limits::UNIX_ADDR_MAX;
 use swim_core::{Addr, ClusterId, Config, Epoch, Instant, Key, Keyring, Local, Name, Node, Suite, ZONE};
 
@@ -383,9 +382,8 @@ const PORT: u16 = 7946;
 
 named_enum! {
     /// Families of the addresses of nodes.
-    #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-    #[serde(rename_all = "kebab-case")]
-    pub enum Addresses {
+    #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+    pub(crate) enum Addresses {
         /// IPv4.
         #[default]
         V4 = "v4",

@@ -30,7 +30,7 @@ use locks::Claim;
 pub(crate) use locks::Voters;
 pub(crate) use messages::SendKind;
 use messages::{Inboxes, Sending};
-pub use messages::{Reader, To};
+pub(crate) use messages::{Reader, To};
 use stores::Store;
 
 /// Time until a task runs after it was woken.

@@ -287,7 +287,7 @@ fn watches_return_after_a_reset_and_after_a_partition() {
     nodes.until_agreed(SOON).unwrap();
 }
 
-/// Starts members with identities that exchange messages. Those that are not `is_watching` stand for earlier releases.
+/// Starts members with identities that exchange messages. Only those that are `is_watching` watch for exits.
 fn talkers(count: u8, is_watching: fn(u8) -> bool) -> Cluster<Talk> {
     let mut cluster = Cluster::new(1);
     cluster.network.set_kernel(Kernel::Linux);

@@ -69,8 +69,7 @@ fn an_interrupted_scenario_completes_its_page_trace_and_summary() {
 
 #[test]
 fn a_replay_can_be_interrupted() {
-    let long = include_str!("../../src/deprecated/replay.toml");
-    let replay = file("long.toml", long.replace("chaos_ms = 40000", "chaos_ms = 86400000"));
+    let replay = file("long-replay.txt", LONG);
     let (child, mut output) = start(&format!("replay {replay} --calls"));
     // The scenario, and a call.
     let mut line = String::new();

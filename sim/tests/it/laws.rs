@@ -3,8 +3,8 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use sim::check::{Judge, Quiet};
 use sim::fault::Eavesdropper;
+use sim::laws::{Judge, Quiet};
 use sim::{Cluster, Link, NodeId, Rng, Seed, StreamFaults};
 use swim_codec::{AddrRef, Claim, Header, Incarnation, Message, Sequence, Status};
 use swim_core::{

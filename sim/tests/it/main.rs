@@ -19,7 +19,6 @@ mod page;
 mod paper;
 mod pauses;
 mod recovery;
-mod releases;
 mod replays;
 mod routine;
 mod samples;

@@ -19,8 +19,7 @@ pub(crate) const SAMPLES: u8 = 11;
 /// A quiet cluster under drawn conditions.
 pub(crate) struct Drawn {
     pub(crate) nodes: Nodes,
-    /// Members that send when their timers are due. The others do so a gossip interval later, like those before 0.7,
-    /// and those of 0.7 among routine writes.
+    /// Members that send when their timers are due. The others do so a gossip interval later.
     pub(crate) prompt: Vec<NodeId>,
     /// Time within which news usually reaches the prompt members.
     pub(crate) soon: Duration,

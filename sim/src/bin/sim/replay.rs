@@ -1,7 +1,7 @@
 //! `sim replay`: repeats the recording of a real node, or a failing run that a sweep has saved. Also writes the files of
 //! failing runs.
 
-#![allow(deprecated, reason = "for the files of earlier releases")]
+mod toml_file;
 
 use std::fmt::Display;
 use std::fs;
@@ -11,8 +11,8 @@ use std::time::Duration;
 
 use clap::Parser;
 use serde_json::json;
+use sim::Violation;
 use sim::scenario::{self, BYTES_PER_PAIR, SHRINK_RUNS_MAX, Scenario};
-use sim::{Build, Replay, Violation, messages};
 use swim_core::{Identity, Key};
 use swim_trace::{Comparison, Difference, Differences, Ending, ReplayError, Seen, Trace};
 
@@ -20,12 +20,13 @@ use crate::output::{self, Progress, shell_word};
 use crate::run::{Record, Show, Watch, run_recorded};
 use crate::system::{self, Interrupt};
 use crate::{Misuse, Verdict, file_error, sweep};
+use toml_file::TomlFile;
 
 #[derive(Debug, Parser)]
 #[command(after_help = "\
 Examples:
   sim replay L4-1418.txt --events                         a run that `sim sweep --save` wrote
-  sim replay L4-1418.toml                                 the same from an earlier release
+  sim replay L4-1418.toml                                 a run that was saved as TOML
   sim replay L4-1418.toml --save target/replays           the same as a small scenario, if it still fails
   sim replay n1.trace --key-file cluster.key --events     the events of a node that ran with --record n1.trace
 
@@ -65,10 +66,9 @@ pub(crate) fn replay(options: &Options) -> Result<Verdict, Misuse> {
             &"--key-file and --identity are for recordings of nodes, and this is a run of a sweep",
         ));
     }
-    let (rule, by, scenario) = read(&text).map_err(|error| invalid(&error))?;
-    if let Some(by) = by.filter(Build::is_elsewhere) {
-        let path = options.file.display();
-        eprintln!("{path} was written by {by}, and this is {}: the run may differ", Build::here());
+    let (rule, version, scenario) = read(&text).map_err(|error| invalid(&error))?;
+    if let Some(version) = version {
+        eprintln!("{} was written by version {version}: the run may differ", options.file.display());
     }
     system::check_memory(scenario.nodes(), BYTES_PER_PAIR).map_err(|Misuse(text)| invalid(&text))?;
     let verdict = replay_run(options, &scenario, rule.as_deref())?;
@@ -78,15 +78,11 @@ pub(crate) fn replay(options: &Options) -> Result<Verdict, Misuse> {
     Ok(verdict)
 }
 
-/// Reads a saved run. Returns the violated law and the program that wrote the file, if it names them, and the run.
-fn read(text: &str) -> Result<(Option<String>, Option<Build>, Scenario), String> {
-    if messages::Replay::recognise(text) {
-        let messages::Replay { rule, by, messages, .. } = messages::Replay::parse(text)?;
-        return Ok((Some(rule), Some(by), messages.scenario()?));
-    }
-    if text.lines().any(|line| line.trim_start().starts_with("[plan]")) {
-        let Replay { rule, by, plan } = Replay::parse(text)?;
-        return Ok((Some(rule), Some(by), plan.scenario()?));
+/// Reads a saved run. Returns the violated law and the version that wrote the file, if it names them, and the run.
+fn read(text: &str) -> Result<(Option<String>, Option<String>, Scenario), String> {
+    if TomlFile::recognise(text) {
+        let TomlFile { rule, version, scenario } = TomlFile::parse(text)?;
+        return Ok((Some(rule), Some(version), scenario));
     }
     if !text.lines().any(|line| line.trim_start_matches('\u{feff}').starts_with("cluster ")) {
         return Err("neither a run of a sweep nor a recording of a node".into());

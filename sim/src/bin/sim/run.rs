@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Parser;
 use serde_json::json;
-use sim::check::HasNode;
+use sim::laws::HasNode;
 use sim::messages::Exemption;
 use sim::messages::MemberRun;
 use sim::page::{NODES_MAX, Recorder, Story, to_html};

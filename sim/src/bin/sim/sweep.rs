@@ -7,7 +7,7 @@ use std::path::PathBuf;
 
 use clap::{Parser, ValueEnum};
 use serde::{Deserialize, Serialize, Serializer};
-use sim::check::Marks;
+use sim::laws::Marks;
 use sim::messages::Judgements;
 use sim::scenario::{Outcome, Scenario};
 use sim::{channels, lossy, messages, networks, swarm, thefts};
@@ -160,7 +160,7 @@ pub(crate) struct SeedResult {
     plan: String,
     /// Coverage marks that the run has reached.
     marks: Vec<String>,
-    /// Counts of the laws of messages. The output of earlier releases lacks them.
+    /// Counts of the laws of messages. Omitted if the run has none.
     #[serde(default, skip_serializing_if = "Judgements::is_empty")]
     judgements: Judgements,
     rule: Option<String>,

@@ -7,7 +7,7 @@ use crate::NodeId;
 
 /// Milliseconds, as in `250 ms`, `12.345 s` or `3 min`.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Time(pub(crate) u64);
+pub struct Time(pub u64);
 
 impl fmt::Display for Time {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -21,7 +21,7 @@ impl fmt::Display for Time {
 
 /// Bytes, as in `100 B` or `1.5 MB`.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Size(pub(crate) u64);
+pub struct Size(pub u64);
 
 impl fmt::Display for Size {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -45,7 +45,8 @@ impl fmt::Display for Thousandths {
 }
 
 /// Formats nodes as in `n0..n3, n7`.
-pub(crate) fn nodes(nodes: &[NodeId]) -> impl fmt::Display + use<> {
+#[must_use]
+pub fn nodes(nodes: &[NodeId]) -> impl fmt::Display + use<> {
     nodes.iter().copied().collect::<NodeSet>()
 }
 

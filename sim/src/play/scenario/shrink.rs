@@ -235,7 +235,7 @@ fn text(lines: &[Vec<String>]) -> String {
 }
 
 /// Replaces all digits but the first one with 0.
-pub(crate) fn round(number: u64) -> u64 {
+fn round(number: u64) -> u64 {
     let unit = 10_u64.pow(number.checked_ilog10().unwrap_or(0));
     number / unit * unit
 }

@@ -3,7 +3,6 @@
 
 use std::collections::BTreeMap;
 
-use serde::{Deserialize, Serialize};
 use swim_codec::{
     Ack, Challenge, Cookie, Echo, Fingerprint, Message, Nack, Nonce, Ping, STREAM_PREFIX_LEN, Sequence,
     StreamDecoder, Sync, limits,
@@ -16,8 +15,7 @@ use crate::{Arrival, Cluster, ExternalPeer, Seed};
 
 named_enum! {
     /// Behaviour of an attacker on a stream.
-    #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-    #[serde(rename_all = "kebab-case")]
+    #[derive(Clone, Copy, Debug, PartialEq, Eq)]
     pub enum Trick {
         /// Follows the protocol.
         None = "no-trick",

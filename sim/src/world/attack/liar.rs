@@ -2,7 +2,6 @@
 
 use std::iter;
 
-use serde::{Deserialize, Serialize};
 use swim_codec::limits::{BUCKETS, SUM_LEN};
 use swim_codec::{
     Claim, Coordinate, Destination, Digest, Echo, Fingerprint, Message, Nonce, PingReq, Register, Sequence,
@@ -109,8 +108,7 @@ impl Attacker for Liar {
 
 named_enum! {
     /// A false message of an attacker with the cluster key.
-    #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-    #[serde(rename_all = "kebab-case")]
+    #[derive(Clone, Copy, Debug, PartialEq, Eq)]
     pub enum Lie {
         /// A member is suspect.
         Suspicion = "suspicions",

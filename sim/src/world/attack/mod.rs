@@ -10,7 +10,6 @@ mod theft;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
-use serde::{Deserialize, Serialize};
 use swim_codec::limits::{BUCKETS, SUM_LEN};
 use swim_codec::{
     Ack, Bucket, Buckets, Claim, Destination, Digest, Fingerprint, Frame, FrameWriter, Header, Message, Nack,
@@ -46,10 +45,8 @@ pub fn launch(
 }
 
 /// An attacker, as a scenario names it.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(tag = "foe", rename_all = "kebab-case")]
-#[allow(missing_docs, reason = "the comment of each attacker names its fields")]
-pub enum AttackerKind {
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum AttackerKind {
     /// An attacker without a key, off the path (O1).
     Stranger,
     /// An attacker on the path that changes this percentage of the datagrams (O2).
@@ -68,8 +65,7 @@ pub enum AttackerKind {
 
 impl AttackerKind {
     /// Whether it has the key, so that nodes may believe its claims.
-    #[must_use]
-    pub fn is_insider(&self) -> bool {
+    pub(crate) fn is_insider(&self) -> bool {
         matches!(self, Self::Impostor | Self::Liar { .. } | Self::Caller { .. })
     }
 }
@@ -149,10 +145,6 @@ pub struct Outsider {
     plain: Forger,
     sealed: Forger,
 }
-
-/// Earlier name of [`Outsider`].
-#[deprecated(note = "renamed to `Outsider`")]
-pub type Stranger = Outsider;
 
 impl Outsider {
     /// Returns an attacker that knows the name of the cluster.

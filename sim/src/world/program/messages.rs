@@ -1,9 +1,7 @@
 //! Messages of a program: it sends them at intervals, and reads its inboxes at once or slowly.
 
-use std::fmt;
 use std::time::Duration;
 
-use serde::{Deserialize, Serialize};
 use swim_core::{Instant, JoinStatus, Member, State};
 use swim_talk::{Bytes, Delivery, Dest, InboxId, Message, SendError, SubscribeOptions, WhenFull};
 
@@ -241,9 +239,8 @@ impl Program {
 }
 
 /// Receivers of a message.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(into = "String", try_from = "String")]
-pub enum To {
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum To {
     /// This member.
     One(u32),
     /// Any member with the topic.
@@ -252,40 +249,6 @@ pub enum To {
     All,
     /// All members with the topic except for this one.
     AllBut(u32),
-}
-
-impl fmt::Display for To {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::One(member) => write!(f, "n{member}"),
-            Self::Any => f.write_str("any"),
-            Self::All => f.write_str("everyone"),
-            Self::AllBut(member) => write!(f, "everyone but n{member}"),
-        }
-    }
-}
-
-impl From<To> for String {
-    fn from(to: To) -> Self {
-        to.to_string()
-    }
-}
-
-impl TryFrom<String> for To {
-    type Error = String;
-
-    fn try_from(text: String) -> Result<Self, String> {
-        let member = |text: &str| text.strip_prefix('n').and_then(|number| number.parse().ok());
-        match text.as_str() {
-            "any" => Some(Self::Any),
-            "everyone" => Some(Self::All),
-            text => match text.strip_prefix("everyone but ") {
-                Some(but) => member(but).map(Self::AllBut),
-                None => member(text).map(Self::One),
-            },
-        }
-        .ok_or_else(|| format!("{text:?} is none of n0, any, everyone, everyone but n0"))
-    }
 }
 
 /// Index of the inbox for requests, which is always read at once.
@@ -414,10 +377,8 @@ fn topic_number(topic: swim_talk::TopicId) -> u8 {
 
 named_enum! {
     /// Rules of an inbox.
-    #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-    #[serde(rename_all = "kebab-case")]
-    #[non_exhaustive]
-    pub enum Reader {
+    #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+    pub(crate) enum Reader {
         /// A full inbox drops its oldest message, as by default.
         DropsOldest = "drops-oldest",
         /// A full inbox drops the new message.

@@ -361,7 +361,7 @@ pub(super) const VERBS: &[Verb] = &[
             while !words.is_over() {
                 names.push(words.text("a switch")?.to_owned());
             }
-            // A switch that only an earlier version had is ignored, so that its replays still run.
+            // An unknown switch is ignored, so that a saved scenario still runs after its switch is deleted.
             if let Some(name) = names.first().filter(|_| SWITCHES.is_empty()) {
                 let text = format!("no switch {name}: build with RUSTFLAGS='--cfg buggify' to have any");
                 return Err(Problem::Setting { text });

@@ -149,7 +149,7 @@ fn condition(words: &mut Words<'_>) -> Result<Condition, Problem> {
         ["message", "read", "or", "missed"].into_iter().try_for_each(|word| words.need(word))?;
         return Ok(Condition::AllRead);
     }
-    // The former names of `no false suspicions` and `no false deaths`.
+    // Saved scenarios have these spellings of `no false suspicions` and `no false deaths`.
     if words.eat("nobody") {
         let except = words.after("but", Words::nodes)?.unwrap_or_default();
         let kinds = [("suspected", FalsePositive::Suspicion), ("buried", FalsePositive::Death)];

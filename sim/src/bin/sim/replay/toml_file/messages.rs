@@ -1,15 +1,56 @@
-//! Writes a plan for members that exchange messages as a scenario.
+//! The table `[messages]`: members that exchange messages.
 
 use std::collections::BTreeMap;
 use std::fmt;
 
-use super::super::period;
-use super::{Plan, Step};
-use crate::play::scenario::{Size, Time};
+use serde::Deserialize;
+use sim::internal::{Size, Time};
+
+use super::period;
 
 /// Time from the request to a member until it leaves, and its time to finish jobs, in milliseconds.
 const REQUEST_MS: u64 = 20;
 const TIME_TO_LEAVE_MS: u64 = 5_000;
+
+/// A whole run. Members are numbered from 0.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Plan {
+    seed: u64,
+    members: u32,
+    max_direct: u32,
+    sealed: bool,
+    #[serde(default)]
+    loss_percent: u64,
+    #[serde(default)]
+    latency_ms: u64,
+    #[serde(default)]
+    on_one_host: u32,
+    inboxes: Vec<String>,
+    /// A scenario that runs in place of all other fields.
+    text: Option<String>,
+    #[serde(default, rename = "step")]
+    steps: Vec<Step>,
+}
+
+/// A command. Only `Run` lets time pass; all others continue beside the steps that follow.
+#[derive(Clone, Deserialize)]
+#[serde(tag = "do", rename_all = "kebab-case", deny_unknown_fields)]
+#[rustfmt::skip]
+enum Step {
+    Run { ms: u64 },
+    Publish { from: u32, count: u64, bytes: u64, topics: u64 },
+    Tell { from: Option<u32>, to: String, count: u64, bytes: u64, every_ms: u64 },
+    Broadcast { from: u32, count: u64, bytes: u64, every_ms: u64 },
+    Ask { from: u32, to: String, count: u64, bytes: u64, job_ms: u64, parts: u64, within_ms: u64, may_repeat: bool },
+    ReadSlowly { member: u32, every_ms: u64, for_ms: u64 },
+    Bounce { member: u32, down_ms: u64 },
+    Leave { member: u32, job_ms: u64, down_ms: u64 },
+    Cut { member: u32, from: Option<u32>, for_ms: u64 },
+    Streams { reset_percent: u64, stalled_percent: u64, stall_ms: u64, for_ms: u64 },
+    Crowd { to: u32, count: u64, bytes: u64, calls: u64 },
+    Slow { member: u32, by_ms: u64 },
+}
 
 impl fmt::Display for Plan {
     /// Writes the plan as a scenario.
@@ -24,7 +65,7 @@ impl fmt::Display for Plan {
         write!(f, "cluster {members}{sealed} with seed {seed}, max_direct {max_direct}, ")?;
         write!(f, "on_one_host {on_one_host}, links {latency} loss {loss_percent} %")?;
         for inbox in &self.inboxes {
-            write!(f, ", inbox {}", inbox.name())?;
+            write!(f, ", inbox {}", inbox.trim_prefix("is-"))?;
         }
         f.write_str("\nrun 10 s")?;
         let (steps, end_ms) = self.timeline();
@@ -44,8 +85,8 @@ impl Plan {
         let mut steps: Vec<(u64, Step)> = Vec::new();
         let mut now_ms = 0_u64;
         let mut back_ms = BTreeMap::new();
-        for &step in &self.steps {
-            match step {
+        for step in &self.steps {
+            match *step {
                 Step::Run { ms } => {
                     now_ms = now_ms.saturating_add(ms);
                     continue;
@@ -84,7 +125,7 @@ impl Plan {
                 }
                 _ => {}
             }
-            steps.push((now_ms, step));
+            steps.push((now_ms, step.clone()));
         }
         // `leave` waits for its request to arrive, which must not delay the other steps of that moment.
         steps.sort_by_key(|(at_ms, step)| (*at_ms, matches!(step, Step::Leave { .. })));
@@ -101,14 +142,14 @@ impl fmt::Display for Step {
             Self::Publish { from, count, bytes, topics } => {
                 write!(f, "publish n{from} {count} of {} on {topics} topics", Size(bytes))
             }
-            Self::Tell { from, to, count, bytes, every_ms } => {
+            Self::Tell { from, ref to, count, bytes, every_ms } => {
                 let from = from.map_or_else(|| "everyone".into(), |from| format!("n{from}"));
                 write!(f, "tell {from} -> {to} {count} of {}{}", Size(bytes), every(every_ms))
             }
             Self::Broadcast { from, count, bytes, every_ms } => {
                 write!(f, "broadcast n{from} {count} of {}{}", Size(bytes), every(every_ms))
             }
-            Self::Ask { from, to, count, bytes, job_ms, parts, within_ms, may_repeat } => {
+            Self::Ask { from, ref to, count, bytes, job_ms, parts, within_ms, may_repeat } => {
                 write!(f, "ask n{from} -> {to} {count} of {} with jobs of {}", Size(bytes), Time(job_ms))?;
                 if parts > 0 {
                     write!(f, " in {parts} parts")?;

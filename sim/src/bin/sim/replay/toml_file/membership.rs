@@ -1,14 +1,12 @@
-//! Writes a plan as a scenario.
+//! The table `[plan]`: a cluster under faults of all kinds.
 
 use std::fmt::{self, Write as _};
 
-use serde::Serialize;
+use serde::Deserialize;
+use sim::internal::{Time, nodes};
+use sim::{NodeId, Rng, Seed};
 
-use super::super::period;
-use super::{AttackerKind, Fault, Plan, Strike, Tweak};
-use crate::play::scenario::{Time, nodes};
-use crate::world::attack::{Lie, Trick};
-use crate::{NodeId, Rng, Seed};
+use super::period;
 
 /// Maximum loss of datagrams until all nodes have met, in percent.
 const BOOT_LOSS_MAX: u32 = 30;
@@ -17,6 +15,113 @@ const ZONES: u64 = 29;
 /// Minimum size of clusters with zones.
 const ZONED_MIN: u32 = 24;
 
+/// A whole run. Nodes are numbered from 0.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Plan {
+    seed: u64,
+    nodes: u32,
+    foreigners: u32,
+    sealed: bool,
+    preset: String,
+    addresses: Option<String>,
+    #[serde(default)]
+    name_bytes: u8,
+    max_events: u32,
+    tombstone_s: u64,
+    loss: u32,
+    latency_ms: [u64; 2],
+    chaos_ms: u64,
+    #[serde(default)]
+    latecomers: Vec<u32>,
+    core: Vec<u32>,
+    cut_off: Vec<u32>,
+    core_s: u64,
+    #[serde(default)]
+    tweaks: Vec<Tweak>,
+    #[serde(default)]
+    switches: Vec<String>,
+    #[serde(default, rename = "strike")]
+    strikes: Vec<Strike>,
+}
+
+/// A fault, and its time.
+#[derive(Deserialize)]
+struct Strike {
+    at_ms: u64,
+    #[serde(flatten)]
+    fault: Fault,
+}
+
+#[derive(Deserialize)]
+#[serde(tag = "what", rename_all = "kebab-case", deny_unknown_fields)]
+#[rustfmt::skip]
+enum Fault {
+    Crash { node: u32 },
+    Vanish { node: u32 },
+    Restart { node: u32 },
+    Save { node: u32 },
+    Recover { node: u32 },
+    Torn { node: u32 },
+    Move { node: u32 },
+    Clone { node: u32 },
+    Leave { node: u32 },
+    Set { node: u32, key: String, bytes: u32 },
+    Remove { node: u32, key: String },
+    Chatter { node: u32, times: u32 },
+    Join { node: u32, through: Vec<u32> },
+    Reconfigure { node: u32, tweak: Tweak },
+    Rotate { nodes: u32 },
+    Partition { groups: Vec<Vec<u32>> },
+    Oneway { from: Vec<u32>, to: Vec<u32> },
+    Isolate { node: u32 },
+    Ring { nodes: Vec<u32> },
+    Flap { groups: Vec<Vec<u32>>, period_ms: u64, times: u16 },
+    Clog { nodes: Vec<u32>, within_ms: u64 },
+    Nat { nodes: Vec<u32>, memory_ms: u64 },
+    Repair,
+    Hold { from: Vec<u32>, to: Vec<u32> },
+    Release,
+    Deafen { node: u32 },
+    Listen { node: u32 },
+    Pause { node: u32 },
+    Resume { node: u32 },
+    Corrupt { percent: u32 },
+    Bursts { good_ms: u64, bad_ms: u64, percent: u32 },
+    Wake { node: u32 },
+    Duplicate { percent: u32, within_ms: u64 },
+    Mute { kind: String, percent: u32 },
+    Delay { percent: u32, within_ms: u64 },
+    Replay { count: u32 },
+    ClockRate { node: u32, thousandths: u32 },
+    ClockStep { node: u32, by_ms: i64 },
+    Late { node: u32, within_ms: u64 },
+    Batch { node: u32, within_ms: u64, at_most: Option<u32> },
+    Slow { node: u32, by_ms: u64 },
+    Streams { reset: u32, piece: u32, stalled: u32, stall_ms: u64, #[serde(default)] boastful: u32 },
+    Attack { by: Attacker, every_ms: u64, for_ms: u64 },
+}
+
+/// A setting and its value; times are in milliseconds.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Tweak {
+    setting: String,
+    is: u64,
+}
+
+#[derive(Deserialize)]
+#[serde(tag = "foe", rename_all = "kebab-case", deny_unknown_fields)]
+enum Attacker {
+    Stranger,
+    OnPath { percent: u32 },
+    ExMember,
+    Neighbour,
+    Impostor,
+    Liar { lies: Vec<String> },
+    Caller { lies: Vec<String>, tricks: Vec<String> },
+}
+
 impl fmt::Display for Plan {
     /// Writes the plan as a scenario.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -24,12 +129,12 @@ impl fmt::Display for Plan {
         let [shortest, longest] = self.latency_ms.map(Time);
         let links = |loss| format!("links {shortest} to {longest} loss {loss} %");
 
-        write!(f, "# seed {seed}: {nodes} nodes\n\ncluster {nodes} {}", word(&self.preset))?;
+        write!(f, "# seed {seed}: {nodes} nodes\n\ncluster {nodes} {}", self.preset)?;
         if self.sealed {
             write!(f, " sealed {}", ["hmac", "chacha", "aes"][usize::try_from(seed % 3).unwrap_or(0)])?;
         }
         write!(f, " with seed {seed}, max_events {max_events}, tombstone {tombstone_s} s, ")?;
-        write!(f, "addresses {}, name_bytes {name_bytes}, ", self.addresses.name())?;
+        write!(f, "addresses {}, name_bytes {name_bytes}, ", self.addresses.as_deref().unwrap_or("v4"))?;
         f.write_str(&links(loss.min(BOOT_LOSS_MAX)))?;
         let mut rng = Rng::new(Seed::from(seed).child(ZONES));
         if nodes >= ZONED_MIN && !self.has_only_insiders() && rng.chance(0.25) {
@@ -39,7 +144,7 @@ impl fmt::Display for Plan {
             write!(f, ", latecomers {}", sequence(&self.latecomers, " "))?;
         }
         for tweak in &self.tweaks {
-            write!(f, ", {}", setting(*tweak))?;
+            write!(f, ", {tweak}")?;
         }
         if foreigners > 0 {
             write!(f, "\nforeigners {foreigners}")?;
@@ -75,6 +180,22 @@ impl fmt::Display for Plan {
     }
 }
 
+impl Plan {
+    /// Returns whether an attacker with the key lies, and nothing else goes wrong.
+    fn has_only_insiders(&self) -> bool {
+        let is_insider = |strike: &Strike| {
+            matches!(
+                strike.fault,
+                Fault::Attack {
+                    by: Attacker::Impostor | Attacker::Liar { .. } | Attacker::Caller { .. },
+                    ..
+                }
+            )
+        };
+        self.loss == 0 && !self.strikes.is_empty() && self.strikes.iter().all(is_insider)
+    }
+}
+
 /// Commands with their times in milliseconds.
 struct Timeline<'a> {
     plan: &'a Plan,
@@ -101,7 +222,7 @@ impl Timeline<'_> {
             Fault::Chatter { times: 0, .. }
             | Fault::Rotate { nodes: 0 }
             | Fault::Replay { count: 0 }
-            | Fault::Attack { by: AttackerKind::OnPath { percent: 0 }, .. } => return,
+            | Fault::Attack { by: Attacker::OnPath { percent: 0 }, .. } => return,
             Fault::Rotate { .. } if !plan.sealed => return,
             Fault::Join { through: nodes, .. } | Fault::Ring { nodes } | Fault::Clog { nodes, .. }
                 if nodes.is_empty() =>
@@ -127,7 +248,7 @@ impl Timeline<'_> {
             Fault::Remove { node, key } => format!("remove n{node} {}", escape(key)),
             Fault::Chatter { node, times } => format!("set n{node} chatter = 12 B {times} times"),
             Fault::Join { node, through } => format!("join n{node} through {}", list(through)),
-            Fault::Reconfigure { node, tweak } => format!("reconfigure n{node} with {}", setting(*tweak)),
+            Fault::Reconfigure { node, tweak } => format!("reconfigure n{node} with {tweak}"),
             Fault::Rotate { nodes } => format!("rotate {nodes}"),
             Fault::Deafen { node } => format!("deafen n{node}"),
             Fault::Listen { node } => format!("listen n{node}"),
@@ -163,7 +284,7 @@ impl Timeline<'_> {
             Fault::Duplicate { percent, within_ms } => {
                 format!("duplicate {percent} % within {}", Time(*within_ms))
             }
-            Fault::Mute { kind, percent } => format!("mute {} {percent} %", word(kind)),
+            Fault::Mute { kind, percent } => format!("mute {kind} {percent} %"),
             Fault::Delay { percent, within_ms } => format!("delay {percent} % within {}", Time(*within_ms)),
             Fault::Streams { reset, piece, stalled, stall_ms, boastful } => format!(
                 "streams reset {reset} % pieces {} stalled {stalled} % by {} boastful {boastful} %",
@@ -190,12 +311,7 @@ impl Timeline<'_> {
 
             Fault::Replay { count } => format!("replay {count} astray"),
             Fault::Attack { by, every_ms, for_ms } => {
-                format!(
-                    "attack {} every {} for {}",
-                    attacker(by),
-                    period(*every_ms),
-                    Time(left_ms.min(*for_ms))
-                )
+                format!("attack {by} every {} for {}", period(*every_ms), Time(left_ms.min(*for_ms)))
             }
         };
         self.lines.push((at_ms, line));
@@ -217,11 +333,6 @@ fn sequence(nodes: &[u32], separator: &str) -> String {
     nodes.iter().map(|node| NodeId(*node).to_string()).collect::<Vec<_>>().join(separator)
 }
 
-/// Returns the name of a variant in a file, which scenarios use, too.
-fn word(variant: &impl Serialize) -> String {
-    serde_json::to_value(variant).unwrap_or_default().as_str().unwrap_or_default().into()
-}
-
 /// Makes the key of a register one word of a scenario.
 fn escape(key: &str) -> String {
     let mut word = String::new();
@@ -235,35 +346,83 @@ fn escape(key: &str) -> String {
     word
 }
 
-fn setting(tweak: Tweak) -> String {
-    let fields = serde_json::to_value(tweak).unwrap_or_default();
-    let name = fields["setting"].as_str().unwrap_or_default().replace('-', "_");
-    match tweak {
-        Tweak::GossipInterval(ms)
-        | Tweak::GossipToDead(ms)
-        | Tweak::HealInterval(ms)
-        | Tweak::StreamTimeout(ms)
-        | Tweak::ProbeTimeout(ms)
-        | Tweak::Tombstone(ms)
-        | Tweak::LeaveTimeout(ms) => format!("{name} {}", Time(ms)),
-        _ => format!("{name} {}", fields["is"]),
-    }
-}
-
-fn attacker(by: &AttackerKind) -> String {
-    fn names<T: Copy>(some: &[T], name: fn(T) -> &'static str) -> String {
-        let names: Vec<_> = some.iter().copied().map(name).collect();
-        if names.is_empty() { "nothing".into() } else { names.join(" and ") }
-    }
-    match by {
-        AttackerKind::Stranger => "stranger".into(),
-        AttackerKind::OnPath { percent } => format!("on-path {percent} %"),
-        AttackerKind::ExMember => "ex-member".into(),
-        AttackerKind::Neighbour => "neighbour".into(),
-        AttackerKind::Impostor => "impostor".into(),
-        AttackerKind::Liar { lies } => names(lies, Lie::name),
-        AttackerKind::Caller { lies, tricks } => {
-            format!("{} on streams with {}", names(lies, Lie::name), names(tricks, Trick::name))
+impl fmt::Display for Tweak {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let name = self.setting.replace('-', "_");
+        match name.as_str() {
+            "gossip_interval" | "gossip_to_dead" | "heal_interval" | "stream_timeout" | "probe_timeout"
+            | "tombstone" | "leave_timeout" => write!(f, "{name} {}", Time(self.is)),
+            _ => write!(f, "{name} {}", self.is),
         }
     }
 }
+
+impl fmt::Display for Attacker {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Stranger => f.write_str("stranger"),
+            Self::OnPath { percent } => write!(f, "on-path {percent} %"),
+            Self::ExMember => f.write_str("ex-member"),
+            Self::Neighbour => f.write_str("neighbour"),
+            Self::Impostor => f.write_str("impostor"),
+            Self::Liar { lies } => f.write_str(&translate(lies, LIES)),
+            Self::Caller { lies, tricks } => {
+                write!(f, "{} on streams with {}", translate(lies, LIES), translate(tricks, TRICKS))
+            }
+        }
+    }
+}
+
+/// Returns the words of a scenario for these names. An unknown name stays, so that the parser reports it.
+fn translate(names: &[String], words: &[(&str, &str)]) -> String {
+    if names.is_empty() {
+        return "nothing".into();
+    }
+    let words =
+        names.iter().map(|name| words.iter().find(|it| it.0 == name).map_or(name.as_str(), |it| it.1));
+    words.collect::<Vec<_>>().join(" and ")
+}
+
+/// The name of each lie in a file, and its word in a scenario.
+const LIES: &[(&str, &str)] = &[
+    ("suspicion", "suspicions"),
+    ("death", "deaths"),
+    ("farewell", "farewells"),
+    ("absurd-incarnation", "absurd-incarnations"),
+    ("last-life", "last-lives"),
+    ("next-life", "next-lives"),
+    ("register", "registers"),
+    ("many-registers", "many-registers"),
+    ("unborn-register", "unborn-registers"),
+    ("absurd-stamp", "absurd-stamps"),
+    ("far-stamp", "far-stamps"),
+    ("own-far-stamp", "own-far-stamps"),
+    ("in-its-name-absurd-incarnation", "absurd-incarnations-in-its-name"),
+    ("in-its-name-late-life", "late-lives-in-its-name"),
+    ("absurd-coordinate", "absurd-coordinates"),
+    ("theft", "thefts"),
+    ("later-life", "later-lives"),
+    ("digest", "digests"),
+    ("want", "wants"),
+    ("ping-req", "ping-requests"),
+    ("many-ping-reqs", "many-ping-requests"),
+    ("out-of-place", "exchanges"),
+    ("version", "versions"),
+];
+
+/// The name of each trick in a file, and its word in a scenario.
+const TRICKS: &[(&str, &str)] = &[
+    ("none", "no-trick"),
+    ("silence", "silence"),
+    ("wrong-echo", "wrong-echoes"),
+    ("out-of-place", "strays"),
+    ("again", "repetitions"),
+    ("other-name", "other-names"),
+    ("mirror", "mirrors"),
+    ("other-nonce", "other-nonces"),
+    ("noise", "noise"),
+    ("gigabytes", "gigabytes"),
+    ("half", "halves"),
+    ("break-off", "breaks"),
+    ("unfinished", "open-ends"),
+];
