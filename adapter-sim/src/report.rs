@@ -102,7 +102,7 @@ pub(crate) fn log_events(cluster: &mut Cluster) {
 #[derive(Default)]
 pub(crate) struct Page {
     #[cfg(feature = "page")]
-    recorder: sim::page::Recorder,
+    recorder: sim::internal::page::Recorder,
 }
 
 #[cfg(feature = "page")]
@@ -114,14 +114,14 @@ impl Page {
     /// Returns a line with the path of the page.
     pub(crate) fn save(&self, failure: &Failure) -> String {
         let seed = failure.seed();
-        let story = sim::page::Story {
+        let story = sim::internal::page::Story {
             title: format!("Seed {seed}"),
             command: format!("check([{seed}], …)"),
             setting: failure.to_string(),
             failure: None,
         };
         let path = std::env::temp_dir().join(format!("adapter-sim-seed-{seed}.html"));
-        match std::fs::write(&path, sim::page::to_html(&self.recorder.recording(), &story)) {
+        match std::fs::write(&path, sim::internal::page::to_html(&self.recorder.recording(), &story)) {
             Ok(()) => format!("\nits page is {}", path.display()),
             Err(error) => format!("\nits page cannot be written to {}: {error}", path.display()),
         }

@@ -112,8 +112,13 @@
 //!
 //! # Features
 //!
-//! With `default-features = false` this crate is only the engine, which is enough for the example above. `laws` adds the
-//! properties of swim, `scenarios` the scenarios, their pages and the search for bugs, and `cli` the program `sim`.
+//! With `default-features = false` this crate is only the engine, which is enough for the example above.
+//!
+//! | feature | adds |
+//! |---|---|
+//! | `laws` | the module `laws`, with the invariants of swim |
+//! | `scenarios` | the module `scenario`, and `Nodes`, a cluster of plain nodes |
+//! | `cli` | the program `sim`, which also searches for bugs and measures the protocol |
 //!
 //! # Limits
 //!
@@ -135,26 +140,17 @@ mod search;
 mod world;
 
 #[cfg(feature = "scenarios")]
-pub use play::{jsonl::JsonLines, page, scenario};
-#[cfg(feature = "scenarios")]
-pub use search::{channels, lossy, messages, networks, swarm, thefts};
-// The measurements of the commands `sim quality` and `sim table`.
-#[cfg(feature = "scenarios")]
-#[doc(hidden)]
-pub use search::{quality, table};
+pub use play::scenario;
 #[cfg(feature = "scenarios")]
 pub use world::{
     Nodes,
     agreement::{Disagreement, Mistake},
-    attack,
 };
 // `laws::HasNode` names it, from below.
 #[cfg(feature = "scenarios")]
 use world::program::Program;
 
-pub use engine::checker::{
-    Arrival, Brief, Broken, Call, Checker, INTERRUPTED, Notice, Sent, Step, Violation,
-};
+pub use engine::checker::{Arrival, Broken, Call, Checker, Notice, Sent, Step, Violation};
 pub use engine::cluster::external::{ExternalPeer, Letter, Mailbox};
 pub use engine::cluster::hosts::Flush;
 pub use engine::cluster::{Cluster, Happened};

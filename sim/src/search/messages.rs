@@ -1,7 +1,7 @@
 //! Scenarios in which members exchange messages under random faults.
 //!
 //! After all faults, every member must have received all messages to it, or know how many it missed. Members run programs that
-//! send, receive, call and respond, and record [`Note`]s. Laws compare these with the guarantees in docs/messaging.md.
+//! send, receive, call and respond, and record notes. Laws compare these with the guarantees in docs/messaging.md.
 
 mod flushes;
 mod queues;
@@ -10,11 +10,8 @@ mod scripts;
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
-pub use crate::laws::messages::{Asked, Done, Ended, Exemption, Judgements, MemberRun, Note, Rules};
-pub use crate::play::scenario::Outcome;
 use crate::play::scenario::{Scenario, Size, Time};
 use crate::search::swarm::{WATCHED, draw_uptime};
-pub use crate::world::program::Program;
 use crate::world::program::{PUBLISHED, Reader};
 use crate::{NodeId, Rng, Seed};
 
@@ -444,6 +441,7 @@ impl Draw {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::play::scenario::Outcome;
 
     fn run(seed: u64) -> Outcome {
         draw(seed).run(seed, Vec::new(), Vec::new(), &mut |_| {})

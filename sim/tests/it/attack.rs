@@ -5,7 +5,9 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::rc::Rc;
 use std::time::Duration;
 
-use sim::attack::{Attacker, Caller, Impostor, Liar, Lie, OnPath, Outsider, SlowConsumer, Trick, launch};
+use sim::internal::attack::{
+    Attacker, Caller, Impostor, Liar, Lie, OnPath, Outsider, SlowConsumer, Trick, launch,
+};
 use sim::scenario::Outcome;
 use sim::{Arrival, Call, Checker, Cluster, NodeId, Nodes, Seed, Sent, Step, TraceHash};
 use swim_core::{
@@ -347,13 +349,13 @@ fn an_attack_is_deterministic() {
 }
 
 fn theft(seed: u64) -> Outcome {
-    sim::thefts::draw(seed).run(seed, Vec::new(), Vec::new(), &mut |_| {})
+    sim::internal::thefts::draw(seed).run(seed, Vec::new(), Vec::new(), &mut |_| {})
 }
 
 #[depth::large_test]
 fn one_ban_locks_out_an_attacker_with_stolen_files() {
     for seed in 0..20 {
-        assert_eq!(theft(seed).explanation, None, "{}", sim::thefts::text(seed));
+        assert_eq!(theft(seed).explanation, None, "{}", sim::internal::thefts::text(seed));
     }
 }
 

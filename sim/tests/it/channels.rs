@@ -116,7 +116,7 @@ fn an_idle_cluster_sends_no_more_with_a_thousand_channels_and_a_write_costs_litt
 #[test]
 fn the_first_seeds_of_the_class_keep_the_laws() {
     for seed in crate::seeds(8) {
-        let outcome = sim::channels::draw(seed).run(seed, Vec::new(), Vec::new(), &mut |_| {});
-        assert_eq!(outcome.explanation, None, "{}", sim::channels::text(seed));
+        let outcome = sim::internal::channels::draw(seed).run(seed, Vec::new(), Vec::new(), &mut |_| {});
+        assert_eq!(outcome.explanation, None, "{}", sim::internal::channels::text(seed));
     }
 }

@@ -5,8 +5,8 @@ use std::fs;
 use std::rc::Rc;
 
 use sim::Step;
-use sim::messages::{Exemption, Note, Program};
-use sim::scenario::{Outcome, Scenario};
+use sim::internal::{Exemption, Note};
+use sim::scenario::{Outcome, Program, Scenario};
 
 const SEED: u64 = 1;
 
@@ -78,7 +78,7 @@ fn a_second_recovery_passes_after_a_restart_of_a_voter() {
 
 #[depth::large_test]
 fn the_laws_of_messages_judge_again_after_the_ban_of_a_thief() {
-    let outcome = run(&sim::thefts::text(SEED));
+    let outcome = run(&sim::internal::thefts::text(SEED));
     assert_eq!(outcome.explanation, None);
     assert!(["answered", "reach", "flush", "lock"].iter().all(|law| outcome.judgements.judged(law) > 0));
 }

@@ -5,10 +5,11 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use serde_json::Value;
-use sim::page::{Recorder, Story, to_html};
+use sim::internal::JsonLines;
+use sim::internal::page::{Recorder, Story, to_html};
+use sim::internal::swarm::{self, Class};
 use sim::scenario::Outcome;
-use sim::swarm::{self, Class};
-use sim::{Broken, Checker, Cluster, JsonLines, NodeId, Step};
+use sim::{Broken, Checker, Cluster, NodeId, Step};
 use swim_core::{Addr, ClusterId, Config, Epoch, Fact, Instant, Keyring, Local, Name, Node};
 
 use crate::scenarios::{parse, run};

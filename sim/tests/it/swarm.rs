@@ -1,7 +1,7 @@
 //! Whole runs of real nodes.
 
+use sim::internal::swarm::{self, Class};
 use sim::scenario::{Outcome, Scenario};
-use sim::swarm::{self, Class};
 use sim::{Broken, NodeId, Step};
 use swim_core::Node;
 

@@ -6,7 +6,7 @@ use clap::Parser;
 use clap::builder::PossibleValuesParser;
 use serde_json::json;
 use sim::Nodes;
-use sim::swarm::{self, Class};
+use sim::internal::swarm::{self, Class};
 
 use crate::output::{self, Progress};
 use crate::system::{GIB, Interrupt, Stopwatch, check_memory, process_memory};

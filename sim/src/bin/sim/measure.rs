@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 
 use clap::Parser;
 use clap::builder::PossibleValuesParser;
-use sim::quality::{self, Effort, MEASURES};
-use sim::table::{self, COLUMNS, Cell, LOSSES, MEMBERS, Row};
+use sim::internal::quality::{self, Effort, MEASURES};
+use sim::internal::table::{self, COLUMNS, Cell, LOSSES, MEMBERS, Row};
 
 use crate::output::{self, Progress};
 use crate::system::{self, Interrupt};

@@ -12,7 +12,8 @@ use std::time::Duration;
 use clap::Parser;
 use serde_json::json;
 use sim::Violation;
-use sim::scenario::{self, BYTES_PER_PAIR, SHRINK_RUNS_MAX, Scenario};
+use sim::internal::{BYTES_PER_PAIR, fact};
+use sim::scenario::{SHRINK_RUNS_MAX, Scenario};
 use swim_core::{Identity, Key};
 use swim_trace::{Comparison, Difference, Differences, Ending, ReplayError, Seen, Trace};
 
@@ -195,9 +196,7 @@ fn print_step(options: &Options, after: Duration, seen: &Seen<'_>) {
     let (kind, text) = match seen {
         Seen::Call(call) if options.show.calls => ("call", call.to_string()),
         Seen::Output(output) if options.show.calls => ("answer", output.to_string()),
-        Seen::Event(event) if options.show.events || options.show.calls => {
-            ("event", scenario::fact(&event.fact))
-        }
+        Seen::Event(event) if options.show.events || options.show.calls => ("event", fact(&event.fact)),
         _ => return,
     };
     if options.json {

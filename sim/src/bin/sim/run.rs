@@ -8,12 +8,11 @@ use std::path::{Path, PathBuf};
 
 use clap::Parser;
 use serde_json::json;
+use sim::internal::page::{NODES_MAX, Recorder, Story, to_html};
+use sim::internal::{BYTES_PER_PAIR, Brief, Exemption, JsonLines, MemberRun, networks, similar};
 use sim::laws::HasNode;
-use sim::messages::Exemption;
-use sim::messages::MemberRun;
-use sim::page::{NODES_MAX, Recorder, Story, to_html};
-use sim::scenario::{BYTES_PER_PAIR, LIBRARY, Outcome, Scenario, Told, similar, text_of, verbs};
-use sim::{Brief, Broken, Checker, JsonLines, Step, networks};
+use sim::scenario::{LIBRARY, Outcome, Scenario, Told, text_of, verbs};
+use sim::{Broken, Checker, Step};
 use swim_core::Instant;
 
 use crate::output::{self, shell_word};

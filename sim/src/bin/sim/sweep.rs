@@ -7,10 +7,9 @@ use std::path::PathBuf;
 
 use clap::{Parser, ValueEnum};
 use serde::{Deserialize, Serialize, Serializer};
+use sim::internal::{Judgements, channels, lossy, messages, networks, swarm, thefts};
 use sim::laws::Marks;
-use sim::messages::Judgements;
 use sim::scenario::{Outcome, Scenario};
-use sim::{channels, lossy, messages, networks, swarm, thefts};
 
 use crate::merge::{Header, Shard, parse_seeds};
 use crate::output::{self, Progress};

@@ -12,7 +12,8 @@ use std::time::{Duration, Instant};
 
 use signal_hook::consts::SIGINT;
 use signal_hook::flag;
-use sim::{Broken, Checker, INTERRUPTED, Step};
+use sim::internal::INTERRUPTED;
+use sim::{Broken, Checker, Step};
 use swim_core::Machine;
 
 use crate::Misuse;

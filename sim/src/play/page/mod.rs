@@ -4,7 +4,7 @@
 //! others, for any browser. Equal recordings give equal pages.
 //!
 //! ```
-//! use sim::page::{Recorder, Story, to_html};
+//! use sim::internal::page::{Recorder, Story, to_html};
 //! use sim::scenario::Scenario;
 //!
 //! let scenario = Scenario::parse("mine", "cluster 5\nrun 10 s\ncrash n4\nrun 20 s", None).expect("a scenario");
