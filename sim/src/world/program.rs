@@ -10,7 +10,6 @@ mod stores;
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
-use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -431,10 +430,6 @@ impl Program {
             .expect("a member of the plan")
     }
 }
-
-// Released versions have these traits. Only the cell in `Runs` prevents them, and a panic cannot leave that half changed.
-impl UnwindSafe for Program {}
-impl RefUnwindSafe for Program {}
 
 /// Bits of the number of a message and of the sender's run, in the first word of the body. The sender has the other bits.
 const NUMBER: u32 = 34;
