@@ -63,7 +63,8 @@ pub struct Row {
 }
 
 /// A line that is not a row of the table.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{text}")]
 pub struct RowError {
     /// The reason.
     pub text: String,
@@ -112,14 +113,6 @@ impl fmt::Display for Row {
         f.write_str(&line(&self.words()))
     }
 }
-
-impl fmt::Display for RowError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.text)
-    }
-}
-
-impl std::error::Error for RowError {}
 
 /// Returns the names of the columns, aligned with the rows.
 #[must_use]

@@ -26,6 +26,7 @@ mod packets;
 mod recorder;
 mod words;
 
+use base64ct::{Base64, Encoding as _};
 use serde_json::{Value, json};
 
 use crate::{NodeId, Violation};
@@ -160,9 +161,9 @@ fn data(recording: &Recording, story: &Story, deaths: &[Death], agreement: &Agre
         "moments": moments.map(|moment| json!([moment.at, moment.node.0, moment.turn.name()])).collect::<Vec<_>>(),
         "momentsSeen": recording.moments.len(),
         "shapes": shapes(recording),
-        "beliefs": { "step": beliefs.step, "end": beliefs.end, "data": base64(&beliefs.bytes) },
-        "flights": { "seen": flights.seen(), "kept": flights.kept(), "data": base64(&flights.encode()) },
-        "mail": { "kinds": PacketKind::MAIL.map(PacketKind::name), "data": base64(&recording.mail.flights().encode()) },
+        "beliefs": { "step": beliefs.step, "end": beliefs.end, "data": Base64::encode_string(&beliefs.bytes) },
+        "flights": { "seen": flights.seen(), "kept": flights.kept(), "data": Base64::encode_string(&flights.encode()) },
+        "mail": { "kinds": PacketKind::MAIL.map(PacketKind::name), "data": Base64::encode_string(&recording.mail.flights().encode()) },
         "load": {
             "span": recording.load.span,
             "kinds": PacketKind::ALL.map(PacketKind::name),
@@ -275,22 +276,6 @@ fn varint(mut number: u64, out: &mut Vec<u8>) {
     out.push(number.to_le_bytes()[0]);
 }
 
-const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-
-/// Encodes bytes in base 64 with padding.
-fn base64(bytes: &[u8]) -> String {
-    let mut text = String::with_capacity(bytes.len().div_ceil(3) * 4);
-    for chunk in bytes.chunks(3) {
-        let byte = |place: usize| u32::from(chunk.get(place).copied().unwrap_or(0));
-        let bits = byte(0) << 16 | byte(1) << 8 | byte(2);
-        for place in 0..4 {
-            let digit = ALPHABET[(bits >> (18 - 6 * place) & 63) as usize];
-            text.push(if place <= chunk.len() { char::from(digit) } else { '=' });
-        }
-    }
-    text
-}
-
 #[cfg(test)]
 mod tests {
     use super::recorder::Shape;
@@ -319,15 +304,6 @@ mod tests {
         let thin = thinned(&times);
         assert_eq!((thin.len(), thin[0], thin[POINTS_MAX - 1]), (POINTS_MAX, 0, 9_999));
         assert_eq!(thinned(&[3, 4]), [3, 4]);
-    }
-
-    #[test]
-    fn base64_is_the_usual_one() {
-        let cases = [("", ""), ("f", "Zg=="), ("fo", "Zm8="), ("foo", "Zm9v"), ("foobar", "Zm9vYmFy")];
-        for (plain, text) in cases {
-            assert_eq!(base64(plain.as_bytes()), text);
-        }
-        assert_eq!(base64(&[0xff, 0xfe, 0xfd]), "//79");
     }
 
     #[test]

@@ -296,7 +296,8 @@ pub fn similar<'a>(word: &str, names: impl Iterator<Item = &'a str>) -> Option<&
 }
 
 /// An invalid line of a scenario.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{scenario}:{line}: {problem}")]
 pub struct ScenarioError {
     /// Name of the scenario, or its file.
     pub scenario: String,
@@ -307,10 +308,11 @@ pub struct ScenarioError {
 }
 
 /// An error in one line.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Problem {
     /// No command has that name.
+    #[error("no command {word:?}; {}", suggest(*.similar))]
     UnknownCommand {
         /// The name.
         word: String,
@@ -318,6 +320,7 @@ pub enum Problem {
         similar: Option<&'static str>,
     },
     /// The command has a different form.
+    #[error("{} where {wanted} should be; the command is: {usage}", describe(.word))]
     Unexpected {
         /// The word at this place; empty at the end of the line.
         word: String,
@@ -327,6 +330,7 @@ pub enum Problem {
         usage: &'static str,
     },
     /// The cluster does not contain the node.
+    #[error("there is no node {node}, only {nodes}")]
     NoSuchNode {
         /// Its name.
         node: String,
@@ -334,16 +338,19 @@ pub enum Problem {
         nodes: String,
     },
     /// The text names no nodes.
+    #[error("{word:?} names no node")]
     Nobody {
         /// The text.
         word: String,
     },
     /// A command that needs nodes precedes `cluster`, there are two clusters, or a command is indented.
+    #[error("{text}")]
     Order {
         /// The error.
         text: &'static str,
     },
     /// A time in the past.
+    #[error("{wanted:?} is past: by then it is {earliest:?} or later")]
     Past {
         /// The time.
         wanted: Duration,
@@ -351,6 +358,7 @@ pub enum Problem {
         earliest: Duration,
     },
     /// More nodes than can be simulated.
+    #[error("{nodes} nodes would need about {gib} GiB of memory; at most {most} are possible")]
     TooLarge {
         /// Their number.
         nodes: u32,
@@ -360,48 +368,22 @@ pub enum Problem {
         gib: u128,
     },
     /// A setting of the nodes is out of its range.
+    #[error("{text}")]
     Setting {
         /// The error of the configuration.
         text: String,
     },
 }
 
-impl fmt::Display for ScenarioError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { scenario, line, problem } = self;
-        write!(f, "{scenario}:{line}: {problem}")
-    }
+fn suggest(similar: Option<&str>) -> String {
+    similar.map_or_else(
+        || "`sim list --commands` shows all".into(),
+        |similar| format!("did you mean {similar:?}?"),
+    )
 }
 
-impl std::error::Error for ScenarioError {}
-
-impl fmt::Display for Problem {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::UnknownCommand { word, similar: Some(similar) } => {
-                write!(f, "no command {word:?}; did you mean {similar:?}?")
-            }
-            Self::UnknownCommand { word, similar: None } => {
-                write!(f, "no command {word:?}; `sim list --commands` shows all")
-            }
-            Self::Unexpected { word, wanted, usage } if word.is_empty() => {
-                write!(f, "the line ends where {wanted} should be; the command is: {usage}")
-            }
-            Self::Unexpected { word, wanted, usage } => {
-                write!(f, "{word:?} where {wanted} should be; the command is: {usage}")
-            }
-            Self::NoSuchNode { node, nodes } => write!(f, "there is no node {node}, only {nodes}"),
-            Self::Nobody { word } => write!(f, "{word:?} names no node"),
-            Self::Order { text } => f.write_str(text),
-            Self::Past { wanted, earliest } => {
-                write!(f, "{wanted:?} is past: by then it is {earliest:?} or later")
-            }
-            Self::TooLarge { nodes, most, gib } => {
-                write!(f, "{nodes} nodes would need about {gib} GiB of memory; at most {most} are possible")
-            }
-            Self::Setting { text } => f.write_str(text),
-        }
-    }
+fn describe(word: &str) -> String {
+    if word.is_empty() { "the line ends".into() } else { format!("{word:?}") }
 }
 
 #[cfg(test)]
