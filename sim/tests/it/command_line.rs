@@ -60,14 +60,23 @@ pub(crate) fn file(name: &str, content: impl AsRef<[u8]>) -> String {
     file.into_os_string().into_string().expect("UTF-8")
 }
 
-/// As Notepad saves text.
-#[depth::large_test]
-fn a_scenario_may_be_saved_as_utf_16() {
-    let text = std::fs::read_to_string("scenarios/crash.txt").expect("a scenario").replace('\n', "\r\n");
-    let wide = format!("\u{feff}{text}").encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<_>>();
-    let [narrow, wide] =
-        [text.into_bytes(), wide].map(|bytes| sim(&format!("run {} --seed 1", file("crash.txt", bytes))));
-    assert_eq!((wide.code, wide.stdout), (Some(0), narrow.stdout));
+/// As editors on Windows save text.
+#[test]
+fn a_scenario_may_have_crlf_a_byte_order_mark_or_utf_16() {
+    let text = "cluster 2\n\n# A comment.\nrun 1 s\n    output\nmembers\n";
+    let crlf = text.replace('\n', "\r\n");
+    let marked = format!("\u{feff}{crlf}");
+    let utf_16 = |unit: fn(u16) -> [u8; 2]| marked.encode_utf16().flat_map(unit).collect::<Vec<_>>();
+    let encodings =
+        [crlf.clone().into(), marked.clone().into(), utf_16(u16::to_le_bytes), utf_16(u16::to_be_bytes)];
+    for command in ["run", "replay"] {
+        let printed = |bytes: &[u8]| sim(&format!("{command} {}", file("encoded.txt", bytes))).printed(0);
+        let expected = printed(text.as_bytes());
+        for bytes in &encodings {
+            assert_eq!(printed(bytes), expected, "{command} {bytes:?}");
+        }
+    }
+    sim(&format!("run {}", file("latin-1.txt", b"# caf\xe9\ncluster 2"))).refused(2, "not a UTF-8 text");
 }
 
 #[depth::large_test]

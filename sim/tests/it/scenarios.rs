@@ -40,8 +40,8 @@ fn every_scenario_has_a_title_of_whole_sentences() {
 }
 
 #[test]
-fn a_scenario_may_start_with_a_byte_order_mark() {
-    assert_eq!(parse("\u{feff}cluster 3\r\nnews").transcript(1).0, parse("cluster 3\nnews").transcript(1).0);
+fn a_scenario_may_end_its_lines_with_crlf() {
+    assert_eq!(parse("cluster 3\r\nnews").transcript(1).0, parse("cluster 3\nnews").transcript(1).0);
 }
 
 #[test]

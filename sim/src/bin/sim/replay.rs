@@ -60,8 +60,8 @@ pub(crate) fn replay(options: &Options) -> Result<Verdict, Misuse> {
     if Trace::recognise(&bytes) {
         return replay_recording(options, &bytes);
     }
-    let text = String::from_utf8(bytes)
-        .map_err(|_| invalid(&"neither a run of a sweep nor a recording of a node"))?;
+    let text = system::decode(&bytes)
+        .ok_or_else(|| invalid(&"neither a run of a sweep nor a recording of a node"))?;
     if !options.key_files.is_empty() || options.identity.is_some() {
         return Err(invalid(
             &"--key-file and --identity are for recordings of nodes, and this is a run of a sweep",
@@ -85,7 +85,7 @@ fn read(text: &str) -> Result<(Option<String>, Option<String>, Scenario), String
         let TomlFile { rule, version, scenario } = TomlFile::parse(text)?;
         return Ok((Some(rule), Some(version), scenario));
     }
-    if !text.lines().any(|line| line.trim_start_matches('\u{feff}').starts_with("cluster ")) {
+    if !text.lines().any(|line| line.starts_with("cluster ")) {
         return Err("neither a run of a sweep nor a recording of a node".into());
     }
     let scenario = Scenario::parse("run", text, None)

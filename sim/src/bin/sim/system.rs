@@ -158,19 +158,16 @@ pub(crate) fn read(file: &Path) -> io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-/// Reads a text file in UTF-8, or in UTF-16 with a byte order mark, as editors on Windows write it.
+/// Reads a text file, and decodes it.
 pub(crate) fn read_text(file: impl AsRef<Path>) -> io::Result<String> {
-    let bytes = read(file.as_ref())?;
-    let utf16 = |bytes: &[u8], unit: fn([u8; 2]) -> u16| {
-        let (pairs, []) = bytes.as_chunks() else { return None };
-        String::from_utf16(&pairs.iter().map(|&pair| unit(pair)).collect::<Vec<_>>()).ok()
-    };
-    let text = match &bytes[..] {
-        [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes),
-        [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes),
-        [0xef, 0xbb, 0xbf, rest @ ..] | rest => str::from_utf8(rest).ok().map(Into::into),
-    };
+    let text = decode(&read(file.as_ref())?);
     text.ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, "not a UTF-8 text: save it as UTF-8"))
+}
+
+/// Decodes UTF-8, or the encoding that a byte order mark names, as editors on Windows write it.
+pub(crate) fn decode(bytes: &[u8]) -> Option<String> {
+    let (text, _, has_errors) = encoding_rs::UTF_8.decode(bytes);
+    (!has_errors).then(|| text.into_owned())
 }
 
 #[cfg(test)]

@@ -48,7 +48,6 @@ impl Scenario {
     ///
     /// For the first invalid line.
     pub fn parse(name: &str, text: &str, nodes: Option<u32>) -> Result<Self, ScenarioError> {
-        let text = text.strip_prefix('\u{feff}').unwrap_or(text);
         let mut reader = Parser {
             size: nodes,
             known: Known { nodes: NodeSet::default(), settings: Settings::new(Config::lan()) },
