@@ -102,9 +102,9 @@ async def test_the_wait_for_key_values_without_a_seed_ends_with_the_errors_of_bo
         assert isinstance(raised.value, swim.Unanswered)
 
 
-async def test_written_for_0_5_a_call_may_repeat_and_fails_with_a_fault(member):
+async def test_an_idempotent_call_returns_its_response_or_raises_a_call_error(member):
     async with member("alice") as alice, member("bob") as other:
         alice.serve("echo", lambda value: value)
-        assert await alice.ask("echo", 1, may_repeat=True) == 1
-        with pytest.raises(swim.Fault):
-            await other.ask("echo", 1, timeout=0.1, may_repeat=True)
+        assert await alice.ask("echo", 1, idempotent=True) == 1
+        with pytest.raises(swim.CallError):
+            await other.ask("echo", 1, timeout=0.1, idempotent=True)

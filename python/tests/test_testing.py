@@ -18,7 +18,7 @@ async def test_a_network_splits_and_heals():
         assert await alice.ask("who", to="carol") == "carol"
 
         network.split("carol")
-        with pytest.raises(swim.Fault):
+        with pytest.raises(swim.CallError):
             await alice.ask("who", to="carol", timeout=0.5)
         assert await alice.ask("who", to="bob") == "bob"
         async with asyncio.timeout(100):
@@ -87,5 +87,5 @@ async def test_a_member_that_starts_during_a_split_is_on_its_side():
             member.serve("who", lambda _, name=member.name: name)
         for member, near, far in ((carol, "bob", "alice"), (dave, "alice", "bob")):
             assert await member.ask("who", to=near, timeout=100, keep_trying=True) == near
-            with pytest.raises(swim.Fault):
+            with pytest.raises(swim.CallError):
                 await member.ask("who", to=far, timeout=0.3)

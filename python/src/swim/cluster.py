@@ -532,7 +532,6 @@ class Cluster(Running):
         ignore_failures: bool = False,
         within: Request | None = None,
         trace: str | None = None,
-        may_repeat: bool = False,
     ) -> A: ...
 
     @overload
@@ -553,7 +552,6 @@ class Cluster(Running):
         ignore_failures: bool = False,
         within: Request | None = None,
         trace: str | None = None,
-        may_repeat: bool = False,
     ) -> Any: ...
 
     async def ask(
@@ -573,7 +571,6 @@ class Cluster(Running):
         ignore_failures: bool = False,
         within: Request | None = None,
         trace: str | None = None,
-        may_repeat: bool = False,
     ) -> Any:
         """Call one member and return its response: the one expected to respond first, of those in `to` if given.
 
@@ -581,9 +578,8 @@ class Cluster(Running):
 
         Cancelling the task also cancels the handler. With `idempotent`, the request is sent again if the member fails,
         or to the next owner of the key. Use it only for requests that may be executed twice. `keep_trying` does
-        the same, and also waits for the whole `timeout` while no member serves the topic. `may_repeat` is the earlier
-        name of `idempotent`. Repetitions end once `max_crashes` processes have ended with the request, which may be
-        their cause; `None` sets no bound.
+        the same, and also waits for the whole `timeout` while no member serves the topic. Retries stop once
+        `max_crashes` processes have died with the request, which may be the cause; `None` sets no limit.
 
         With `keep_order`, the call keeps its place among this member's calls under overload, however little time it has
         left. With `protect_long_jobs`, it keeps its place only while it has time for the longest recent job, so that a
@@ -618,7 +614,7 @@ class Cluster(Running):
         if max_crashes is not None and (not isinstance(max_crashes, int) or max_crashes < 1):
             raise ValueError(f"max_crashes is {max_crashes!r}; use a whole number from 1, or None for no bound")
         queue = (max_crashes, keep_order, ignore_failures, protect_long_jobs)
-        topic, names, idempotent = topic_of(topic), some_of(to), idempotent or may_repeat
+        topic, names = topic_of(topic), some_of(to)
         is_json, body = self._encode(topic, value, names, is_shared=idempotent or keep_trying)
         body = as_request(is_json, body)
         if self._has_left:

@@ -27,10 +27,6 @@ class CallError(Exception):
         return fault
 
 
-Fault = CallError
-"""Earlier name of `CallError`."""
-
-
 class Refused(CallError):
     """The handler refused the request. Handlers can raise it, too.
 
