@@ -20,17 +20,14 @@ async def test_a_member_finds_its_peers_again_without_a_seed_and_serves_nothing_
             assert bob.owners("abs", "key") == []
 
 
-@pytest.mark.parametrize("is_old", [False, True])
-async def test_a_tilde_is_the_home_folder_unless_an_earlier_release_has_taken_it_literally(
-    member, tmp_path, monkeypatch, is_old
-):
+async def test_a_tilde_is_the_home_folder(member, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("HOME", str(tmp_path / "home"))
-    async with member("bob", state_file=tmp_path / ("~" if is_old else "home") / "state") as bob:
+    async with member("bob", state_file=tmp_path / "home" / "state") as bob:
         bob["role"] = "db"
     async with member("bob", state_file="~/state") as bob:
         assert bob["role"] == "db"
-    assert (tmp_path / "~").exists() == is_old
+    assert not (tmp_path / "~").exists()
 
 
 ENDINGS = {

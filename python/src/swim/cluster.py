@@ -58,9 +58,8 @@ os.register_at_fork(
 )
 
 
-def _expanded(file: str | os.PathLike[str] | None) -> str | os.PathLike[str] | None:
-    """Expand a leading `~`, unless an earlier release has created the file in a folder with that name."""
-    return file if file is None or os.path.exists(file) else os.path.expanduser(file)
+def _expanded(file: str | os.PathLike[str] | None) -> str | None:
+    return None if file is None else os.path.expanduser(file)
 
 
 def member(
