@@ -98,7 +98,7 @@ pub(crate) fn fault(fault: &CallError) -> PyErr {
     let class = match fault.kind() {
         CallErrorKind::TooLong => return PyValueError::new_err(fault.to_string()),
         CallErrorKind::TimedOut => "TimedOut",
-        // It has waited at this member until its timeout. Release 0.5 sent it, and raised `TimedOut`.
+        // The call has timed out in this member's queue, before any member accepted it.
         CallErrorKind::Busy if fault.member().is_none() => "Expired",
         CallErrorKind::NoHandler | CallErrorKind::Busy | CallErrorKind::Unreachable | CallErrorKind::Lost => {
             "Unanswered"

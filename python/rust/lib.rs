@@ -29,7 +29,7 @@ mod _swim {
     #[pymodule_export]
     use crate::member::Member;
     #[pymodule_export]
-    use crate::messages::{Messages, Request, topic_keys};
+    use crate::messages::{Messages, Request};
     #[pymodule_export]
     use crate::store::Store;
     #[pymodule_export]

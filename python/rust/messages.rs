@@ -40,7 +40,7 @@ const INBOX_BYTES: usize = 128 << 20;
 /// Length above which a message is queued as a long one.
 const LONG: usize = 1 << 20;
 
-/// Maximum time for which a long message waits for room: as long as release 0.4.0 kept a value for its receiver.
+/// Maximum time for which a long message waits for room in the send queue.
 const ROOM_WAIT: Duration = Duration::from_secs(60);
 
 /// Interval between its attempts, because a handle reports room only to publishers. A full queue takes much longer to
@@ -69,21 +69,9 @@ fn response(is_json: bool, body: Bytes) -> (bool, Octets) {
     }
 }
 
-/// The sender, whether it was authenticated, whether the message is JSON, its body, the name of its topic or else the
-/// id, and the number of messages lost before it.
-type Delivered = (Option<String>, bool, bool, Option<Octets>, TopicName, u64);
-
-#[derive(IntoPyObject)]
-enum TopicName {
-    Known(String),
-    Id(u64),
-}
-
-/// Returns the ids of a topic for JSON and for bytes.
-#[pyfunction]
-pub(crate) fn topic_keys(name: &str) -> (u64, u64) {
-    (topic(name, true).id().raw(), topic(name, false).id().raw())
-}
+/// The sender, whether it was authenticated, whether the message is JSON, its body, the name of its topic, and the
+/// number of messages lost before it.
+type Delivered = (Option<String>, bool, bool, Option<Octets>, String, u64);
 
 /// The name of the member that responds, and its response or an exception.
 type Reply = (Option<String>, Option<(bool, Octets)>, Option<PyErr>);
@@ -167,18 +155,6 @@ impl Messages {
         let handle = self.handle.get()?;
         let reading = [receivers(handle, &topic(name, true)), receivers(handle, &topic(name, false))];
         Ok(names_of(handle, reading.concat()))
-    }
-
-    /// Returns whether a member in Python before version 0.5 receives a topic, and is in `to` if that is given.
-    fn has_earlier_receiver(&self, name: &str, to: Option<Vec<String>>) -> PyResult<bool> {
-        let handle = self.handle.get()?;
-        // Only Python receives both formats, and since version 0.5 it publishes its limit.
-        let (mut earlier, raw) =
-            (receivers(handle, &topic(name, true)), receivers(handle, &topic(name, false)));
-        earlier.retain(|&member| {
-            raw.contains(&member) && handle.with(|talk, _| talk.max_message_of(member)).is_none()
-        });
-        Ok(names_of(handle, earlier).iter().any(|name| to.as_ref().is_none_or(|to| to.contains(name))))
     }
 
     /// Returns the names of the owner of a key and of the next owners.
@@ -273,13 +249,9 @@ impl Messages {
         let handle = self.handle.get()?.clone();
         let (json, raw) = (named(name, true), named(name, false));
         let both = handle.subscribe(&[&json, &raw], rules).map_err(|why| register(&why))?;
-        let (name, json, raw) = (name.to_owned(), json.id(), raw.id());
+        let (name, json) = (name.to_owned(), json.id());
         let convert = move |received: Received<Bytes>| {
-            let topic = match &received.topic_name {
-                _ if [json, raw].contains(&received.topic) => TopicName::Known(name.clone()),
-                Some(name) => TopicName::Known(name.to_string()),
-                None => TopicName::Id(received.topic.raw()),
-            };
+            let topic = received.topic_name.as_deref().unwrap_or(&name).to_owned();
             Some(delivered(&handle, received.topic.is_under(json), topic, received))
         };
         Ok(Source::new(&self.event_loop, Receiving(both), convert))
@@ -375,7 +347,7 @@ fn tell_long(
     Ok(count + sent.map_err(|error| send_error(&error))?)
 }
 
-fn delivered(handle: &Handle<Talk>, is_json: bool, topic: TopicName, received: Received<Bytes>) -> Delivered {
+fn delivered(handle: &Handle<Talk>, is_json: bool, topic: String, received: Received<Bytes>) -> Delivered {
     let (body, missed) = match received.value {
         Ok(body) => (Some(Octets(body)), 0),
         Err(Loss::Missed(count)) => (None, count),
@@ -594,7 +566,7 @@ pub(crate) struct Request {
     incoming: ForkGuard<PendingRequest>,
     /// Cancels the task of the handler.
     handler: Mutex<Option<Arc<WaiterHandle>>>,
-    /// Set if the caller is a member in Python, since version 0.5.
+    /// Set if the caller is a member in Python.
     #[pyo3(get)]
     accepts_any_format: bool,
 }

@@ -114,20 +114,19 @@ print({os.waitpid(child, 0)[1] for child in children})
     assert statuses == "{0}\n"
 
 
-def test_polling_receives_messages_whose_value_or_topic_is_requested_from_their_sender(start):
+def test_polling_receives_messages_with_the_names_of_their_topics_up_to_255_bytes(start):
     with start("alice") as alice, start("bob", alice) as bob:
-        stream, long = alice.subscribe("cache/"), "cache/" + "a" * 300
+        stream, longest = alice.subscribe("cache/"), "cache/".ljust(255, "a")
         bob.reading("cache/", timeout=100)
-        bob._messages.tell("cache/a", True, bob._earlier.keep(False, b"kept"), ["alice"])  # as version 0.4 does
-        bob.tell(long, b"named", to="alice")
-        alice.serving(swim.earlier.TOPIC, timeout=100)
+        bob.tell(longest, b"named", to="alice")
+        bob.tell(longest + "a", b"unnamed", to="alice")
         received, deadline = [], time.monotonic() + 30
         while len(received) < 2 and time.monotonic() < deadline:
             time.sleep(0.01)
             with suppress(TimeoutError):
                 message = stream.next(0)
                 received.append((message.topic, message.value))
-        assert sorted(received) == [("cache/a", b"kept"), (long, b"named")]
+        assert sorted(received) == [("cache/", b"unnamed"), (longest, b"named")]
 
 
 def test_submit_sends_the_value_and_calls_the_members_that_it_was_given(start):
@@ -152,10 +151,10 @@ def test_submit_reports_errors_in_its_future(start):
 
 async def test_a_thread_sends_its_first_message_while_the_event_loop_waits_for_it(member):
     async with member("alice") as alice, member("bob", alice) as bob:
-        inbox, long = alice.subscribe("cache/"), "cache/" + "a" * 300
+        inbox = alice.subscribe("cache/")
         await bob.reading("cache/", timeout=100)
-        thread = threading.Thread(target=lambda: bob.tell(long, 1, to="alice"), daemon=True)
+        thread = threading.Thread(target=lambda: bob.tell("cache/a", 1, to="alice"), daemon=True)
         thread.start()
         thread.join(20)
         assert not thread.is_alive()
-        assert (await anext(inbox)).topic == long  # alice requests such a name from the service that bob has started
+        assert (await anext(inbox)).topic == "cache/a"

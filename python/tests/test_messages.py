@@ -260,17 +260,6 @@ async def test_a_service_begins_in_any_thread_and_needs_a_function(member):
             alice.serve("echo", None)
 
 
-async def test_a_caller_of_an_older_release_is_told_what_it_cannot_read(member):
-    async with member("alice") as alice:
-        with pytest.raises(swim.Refused, match="differ in format") as whole:
-            alice._earlier.answer(True, b"3", None, is_part=False)
-        with pytest.raises(swim.Refused, match="differ in format") as part:
-            alice._earlier.answer(False, b"abc", b"1", is_part=True)
-        # With a reference, it would take this response for the only one.
-        assert not part.value.context
-        assert await alice._earlier.fetch(b"\xffswim\x02" + whole.value.context["swim/kept"].encode()) == (True, b"3")
-
-
 def count(until):
     yield from range(until)
 

@@ -55,6 +55,25 @@ async def test_rust_calls_python_with_json_and_with_bytes(member, rust_member):
         assert await rust.read() == 'Ok(b"cba")'
 
 
+@pytest.mark.parametrize(
+    ("command", "response", "reason"),
+    [
+        ("add", b"3", "differ in format"),
+        ("add", [b"3"], "differ in format"),
+        ("reverse", "cba", "differ in format"),
+        ("reverse", bytes(17 << 20), "longer than the caller accepts"),
+    ],
+    ids=["bytes for JSON", "bytes in JSON", "JSON for bytes", "too long"],
+)
+async def test_a_response_that_rust_cannot_read_is_refused(member, rust_member, command, response, reason):
+    async with member("alice") as alice, rust_member("rust", alice) as rust:
+        alice.serve(f"python/{command}", lambda _: response)
+        rust.command(command)
+        result = await rust.read()
+        assert "Refused" in result
+        assert reason in result
+
+
 async def test_a_trace_and_a_deadline_pass_through_a_member_in_rust(member, rust_member):
     sent = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01"
     async with member("alice") as alice, rust_member("rust", alice):

@@ -236,31 +236,3 @@ async def test_a_value_over_the_limit_of_either_side_is_reported_and_the_members
         for size in (2 * MIB, 1, 2 * MIB, MIB):
             await bob.publish("models", value(1, size))
         assert await read(stream, 2) == [("models", 1, 1, 1), ("models", 1, MIB, 1)]
-
-
-async def test_values_for_members_of_version_0_4_are_bounded_and_cannot_be_guessed(member):
-    async with member("alice") as alice, member("bob", alice, max_value=1.5e6) as bob:
-        references = [bob._earlier.keep(False, value(number, size)) for number, size in enumerate([MIB, MIB, 10])]
-        await alice.serving(swim.earlier.TOPIC)
-        assert await alice._earlier.fetch(references[2]) == (False, value(2, 10))
-        for reference in (references[0], references[2], b'\xffswim\x02["bob", 2]'):
-            with pytest.raises(swim.Refused, match="dropped"):
-                await alice._earlier.fetch(reference)
-
-
-async def test_many_long_values_for_members_of_version_0_4_wait_at_once(member):
-    async with member("alice") as alice:
-        first, long = alice._earlier.keep(False, b"first"), bytes(30 * MIB)
-        for _ in range(8):
-            alice._earlier.keep(False, long)
-        assert await alice._earlier.fetch(first) == (False, b"first")
-
-
-async def test_a_value_that_its_sender_has_dropped_counts_as_lost(member, caplog):
-    async with member("alice") as alice:
-        stream = alice.subscribe("models")
-        alice._earlier.keep(False, b"another")
-        await alice._messages.publish("models", True, b'\xffswim\x02["alice", 1]')
-        await alice.publish("models", b"a")
-        assert (await anext(stream)).missed == stream.missed == 1
-        assert "were lost: 1" in caplog.text

@@ -100,7 +100,6 @@ class Cluster(Running):
         """Use a member that runs in another thread."""
         super().__init__(cluster.name, cluster._member)
         self._cluster = cluster
-        self._earlier = cluster._earlier
         self._max_value = cluster._max_value
 
     ask = _calls(swim.Cluster.ask)
@@ -209,7 +208,6 @@ class Stream(Generic[T]):
         """Wrap a stream of the event loop."""
         self._cluster = cluster
         self._stream = stream
-        self._fetching: Future[T] | None = None
 
     def __iter__(self) -> Iterator[T]:
         """Continue after the last item that was read."""
@@ -223,11 +221,6 @@ class Stream(Generic[T]):
         """Return the next item. Raises `TimeoutError` after `timeout` seconds."""
         stream = self._stream
         try:
-            if (fetching := self._fetching) is not None:
-                self._cluster._check_process()
-                fetching.exception(timeout)  # waits
-                self._fetching = None
-                return fetching.result()
             if stream._ready:
                 return stream._ready.popleft()
             if isinstance(stream._source, streams.Events):
@@ -236,9 +229,6 @@ class Stream(Generic[T]):
         except StopAsyncIteration:
             raise StopIteration from None
         except TimeoutError:
-            # A value or a name is requested from its sender. A short timeout must not restart that each time.
-            if self._fetching is None and stream._next is not None:
-                self._fetching = asyncio.run_coroutine_threadsafe(stream.__anext__(), self._cluster._cluster._loop)
             raise TimeoutError(f"no item has arrived within {timeout} s") from None
 
     @property

@@ -12,8 +12,7 @@ from typing import Any, Literal, TypeVar, overload
 from weakref import WeakKeyDictionary, ref
 
 from swim import _swim, signals, streams, unwinding
-from swim.earlier import Earlier, as_request, is_reference, reference_in
-from swim.faults import CallError, Expired, Refused, Unanswered
+from swim.faults import Expired, Unanswered
 from swim.leaving import Leave, finish
 from swim.locks import Lease, LockInfo, acquire, hold, list_locks
 from swim.running import Key, Names, Running, as_list, check_timeout, key_of, keys_of, names_of, some_of
@@ -24,8 +23,8 @@ from swim.topics import Topic, topic_of
 from swim.unwinding import running_loop
 from swim.values import decode_register
 
-_Delivery = tuple[str | None, bool, bool, bytes | None, int | str, int]
-"""Sender, whether it was authenticated, whether the value is JSON, the value, the topic or its id, lost messages."""
+_Delivery = tuple[str | None, bool, bool, bytes | None, str, int]
+"""Sender, whether it was authenticated, whether the value is JSON, the value, the topic, lost messages."""
 
 JOIN_ADVICE = (
     "`join` must name a running member, all members need the same cluster, key and preset, and their ports must be "
@@ -266,7 +265,6 @@ class Cluster(Running):
         self._leaving: Leave | None = None
         self._is_ending = False
         """Whether the main thread, which does not run the event loop, is already exiting."""
-        self._earlier = Earlier(self)
         self._tasks = set[asyncio.Task[None]]()
         events = streams.Events(started.events)
         self._begin(self._follow(events))
@@ -614,21 +612,13 @@ class Cluster(Running):
             raise ValueError(f"max_crashes is {max_crashes!r}; use a whole number from 1, or None for no bound")
         queue = (max_crashes, keep_order, ignore_failures, protect_long_jobs)
         topic, names = topic_of(topic), some_of(to)
-        is_json, body = self._encode(topic, value, names, is_shared=idempotent or keep_trying)
-        body = as_request(is_json, body)
+        is_json, body = self._encode_request(topic, value)
         if self._has_left:
             raise self._gone()
-        key, ends = None if owner is None else key_of(owner), time.monotonic() + timeout
-        try:
-            is_json, answer = await self._messages.ask(
-                topic.name, is_json, body, names, key, timeout, idempotent, keep_trying, wait_for_handler, queue, trace
-            )
-        except Refused as refused:
-            if (reference := reference_in(refused)) is None:
-                raise
-            is_json, answer = True, reference
-        if is_reference(is_json, answer):
-            is_json, answer = await self._earlier.fetch(answer, ends)
+        key = None if owner is None else key_of(owner)
+        is_json, answer = await self._messages.ask(
+            topic.name, is_json, body, names, key, timeout, idempotent, keep_trying, wait_for_handler, queue, trace
+        )
         return topic.decode_answer(is_json, answer)
 
     @overload
@@ -675,11 +665,7 @@ class Cluster(Running):
         check_timeout(timeout)
         timeout, trace = _inherit(within, timeout, trace)
         typed, names = topic_of(topic), some_of(to)
-        is_json, body = self._encode(typed, value, names)
-        body = as_request(is_json, body)
-
-        async def fetch(replies: list[tuple[str | None, Any, Exception | None]]) -> list[tuple[str | None, Any, Any]]:
-            return [await self._fetched(*reply) for reply in replies]
+        is_json, body = self._encode_request(typed, value)
 
         def answers(replies: list[tuple[str | None, Any, Exception | None]]) -> Iterable[Answer]:
             for name, answer, error in replies:
@@ -688,20 +674,12 @@ class Cluster(Running):
                 except Exception as unfit:
                     yield Answer(name, None, unfit)
 
-        return Stream(self._messages.ask_many(typed.name, is_json, body, names, timeout, trace), answers, fetch)
+        return Stream(self._messages.ask_many(typed.name, is_json, body, names, timeout, trace), answers)
 
-    async def _fetched(
-        self, name: str | None, answer: tuple[bool, bytes] | None, error: Exception | None
-    ) -> tuple[str | None, tuple[bool, bytes] | None, Exception | None]:
-        """Fetch one of several responses if its member only refers to it."""
-        if (reference := reference_in(error)) is not None:
-            answer, error = (True, reference), None
-        if answer is None or not is_reference(*answer):
-            return name, answer, error
-        try:
-            return name, await self._earlier.fetch(answer[1]), None
-        except (CallError, ValueError) as lost:
-            return name, None, lost
+    def _encode_request(self, topic: Topic[Any, Any], value: Any) -> tuple[bool, bytes]:
+        is_json, body = self._encode(topic, value)
+        # The wire format ends a JSON request from Python with a space, which JSON parsers ignore.
+        return is_json, body + b" " if is_json else body
 
     async def publish(self, topic: str | Topic[Q, Any], value: Q | None = None) -> int:
         """Send a message to all subscribers. Waits for the join, and for those with `wait`.
@@ -709,8 +687,7 @@ class Cluster(Running):
         Returns the number of members that subscribe to the topic or serve it.
         """
         topic = topic_of(topic)
-        self._earlier.remember(topic.name)
-        return await self._messages.publish(topic.name, *self._encode(topic, value, None))
+        return await self._messages.publish(topic.name, *self._encode(topic, value))
 
     @overload
     def subscribe(
@@ -765,38 +742,25 @@ class Cluster(Running):
         typed, missed = topic_of(topic), 0
         unfit = streams.Unfit()
 
-        async def complete(delivery: _Delivery) -> _Delivery:
-            sender, is_proven, is_json, body, key, lost = delivery
-            name = key if isinstance(key, str) else typed.name
-            unfit.missed += lost  # which the member logs
-            if isinstance(key, int) and name.endswith("/") and body is not None:
-                name = await self._earlier.name_of(key, sender) or name
-            if body is not None and is_reference(is_json, body):
-                try:
-                    is_json, body = await self._earlier.fetch(body, is_last=False)
-                except Exception as error:  # the sender has left, has dropped the value, or has sent no reference
-                    unfit.note_unfetched(sender, name, error)
-                    body, lost = None, lost + 1
-            return sender, is_proven, is_json, body, name, lost
-
         def messages(delivery: _Delivery) -> Iterable[Message | Missed]:
             nonlocal missed
             sender, is_proven, is_json, body, name, lost = delivery
             missed += lost
+            unfit.missed += lost  # which the member logs
             if body is not None:
                 try:
                     value = typed.decode_question(is_json, body)
                 except Exception as error:  # of any kind, because programs can have their own `read`
                     missed += 1
-                    unfit.note(sender, str(name), typed, error)
+                    unfit.note(sender, name, typed, error)
                 else:
-                    yield Message(value, sender, missed, is_proven=is_proven, topic=str(name))
+                    yield Message(value, sender, missed, is_proven=is_proven, topic=name)
                     missed = 0
             if losses and missed:
-                yield Missed(missed, sender, str(name))
+                yield Missed(missed, sender, name)
                 missed = 0
 
-        stream = Stream(self._messages.subscribe(typed.name, wait, coalesce, replay), messages, complete)
+        stream = Stream(self._messages.subscribe(typed.name, wait, coalesce, replay), messages)
         stream._unfit = unfit
         return stream
 
@@ -844,17 +808,12 @@ class Cluster(Running):
             raise TypeError(f"{handler!r} is not a function")
         if at_once < 1:
             raise ValueError(f"at_once is {at_once}: use at least 1, or no request would be served")
-        return self._start_service(topic_of(topic), handler, at_once=at_once, published=published).result()
-
-    def _start_service(
-        self, topic: Topic[Any, Any], handler: Handler, *, at_once: int, published: bool
-    ) -> Future[asyncio.Task[None]]:
-        """Accept requests from now on. Their task exists at once only in the thread of the event loop."""
-        requests = self._messages.requests(topic.name, at_once, published)
+        typed = topic_of(topic)
+        requests = self._messages.requests(typed.name, at_once, published)
         begun = Future[asyncio.Task[None]]()
 
         def begin() -> None:
-            task = self._begin(serve(topic, requests, handler, at_once, self))
+            task = self._begin(serve(typed, requests, handler, at_once, self))
             # A task that is cancelled before its first step runs no `finally`, and its exception keeps the requests.
             task.add_done_callback(lambda _: requests.close())
             begun.set_result(task)
@@ -863,7 +822,7 @@ class Cluster(Running):
             begin()
         else:
             self._loop.call_soon_threadsafe(begin)
-        return begun
+        return begun.result()
 
     def serve_methods(
         self, prefix: str, handlers: object, *, at_once: int = 16, names: Names | None = None, published: bool = False

@@ -5,7 +5,6 @@ from collections.abc import Iterable, Iterator, Sequence
 from typing import Any, Literal, TypeVar, cast
 
 from swim import _swim, streams
-from swim.earlier import Earlier
 from swim.stores import Store
 from swim.streams import Member
 from swim.topics import Topic, topic_of
@@ -20,7 +19,6 @@ Q = TypeVar("Q")
 class Running:
     """A running member. Its own registers, small values that all members can read, are available as items."""
 
-    _earlier: Earlier
     _max_value: int
 
     def __init__(self, name: str, started: _swim.Member) -> None:
@@ -195,23 +193,19 @@ class Running:
         minute. To keep an event loop running, call `await cluster.flush()` between them, or use `asyncio.to_thread`.
         """
         topic, names = topic_of(topic), names_of(to)
-        self._earlier.remember(topic.name)
-        return self._messages.tell(topic.name, *self._encode(topic, value, names), names)
+        return self._messages.tell(topic.name, *self._encode(topic, value), names)
 
     def broadcast(self, topic: str | Topic[Q, Any], value: Q | None = None) -> None:
         """Send at most 64 KiB to all subscribers, also to partitioned ones that return within ten minutes."""
         topic = topic_of(topic)
         is_json, body = topic.encode(value)
-        self._earlier.remember(topic.name)
         self._messages.broadcast(topic.name, is_json, body)
 
-    def _encode(
-        self, topic: Topic[Any, Any], value: Any, to: list[str] | None, *, is_shared: bool = True
-    ) -> tuple[bool, bytes]:
+    def _encode(self, topic: Topic[Any, Any], value: Any) -> tuple[bool, bytes]:
         """Return whether a message or a request is JSON, and its body."""
         is_json, body = topic.encode(value)
         self._check_length(len(body))
-        return self._earlier.message(topic.name, is_json, body, to, is_shared=is_shared)
+        return is_json, body
 
     def _check_length(self, length: int) -> None:
         if length > self._max_value:

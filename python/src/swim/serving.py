@@ -14,11 +14,10 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from swim import _swim
 from swim._swim import OTHER_FORMAT, Source
-from swim.earlier import is_reference
 from swim.faults import Refused
 from swim.streams import Unfit
 from swim.topics import Topic
-from swim.values import clean, pack_bytes
+from swim.values import PACKED, clean, pack_bytes
 
 if TYPE_CHECKING:
     from swim.cluster import Cluster
@@ -262,23 +261,24 @@ async def _answer(
 ) -> None:
     _request.set(served)
 
-    def encode(answer: Any, *, is_part: bool) -> bytes:
+    def encode(answer: Any) -> bytes:
         is_text, encoded = topic.encode_answer(answer)
         cluster._check_length(len(encoded))
         if not request.accepts_any_format:
-            return cluster._earlier.answer(is_text, encoded, body if is_json else None, is_part=is_part)
+            if is_text != is_json or (is_text and encoded.startswith(PACKED)):
+                raise Refused("request and response differ in format: only members in Python can read the response")
+            return encoded
         if encoded.startswith(OTHER_FORMAT):
             is_text, encoded = True, pack_bytes(encoded)
         return encoded if is_text == is_json else OTHER_FORMAT + encoded
 
     async def send(answer: Any) -> None:
-        if not await request.send(encode(answer, is_part=True)):
+        if not await request.send(encode(answer)):
             raise asyncio.CancelledError
 
     try:
         try:
-            is_kept = is_reference(is_json, body)
-            value = topic.decode_question(*(await cluster._earlier.fetch(body) if is_kept else (is_json, body)))
+            value = topic.decode_question(is_json, body)
         except Exception as error:  # of any kind, because programs can have their own `read`
             unfit.note(served.caller.name, topic.name, topic, error)
             raise Refused(f"{type(error).__name__}: {error}") from error
@@ -286,7 +286,7 @@ async def _answer(
         if answer is _SENT:
             await request.end()
         else:
-            request.answer(encode(answer, is_part=False))
+            request.answer(encode(answer))
     except Refused as refused:
         context = [(clean(key), clean(value)) for key, value in refused.context.items()]
         request.refuse(clean(str(refused)), context)

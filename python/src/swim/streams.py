@@ -39,21 +39,10 @@ class Stream(Generic[T]):
     Only one task at a time can read it. Cancelling the task loses no item, so `asyncio.timeout` is safe.
     """
 
-    def __init__(
-        self,
-        source: Source,
-        convert: Callable[[Any], Iterable[T]],
-        complete: Callable[[Any], Awaitable[Any]] | None = None,
-    ) -> None:
-        """Read a source of the extension. `convert` returns any number of items for each of its items.
-
-        `complete` fetches values to which an item only refers.
-        """
+    def __init__(self, source: Source, convert: Callable[[Any], Iterable[T]]) -> None:
+        """Read a source of the extension. `convert` returns any number of items for each of its items."""
         self._source = source
         self._convert = convert
-        self._complete = complete
-        self._next: Any = None
-        self._is_completing = False
         self._ready: deque[T] = deque()
         self._unfit: Unfit | None = None
 
@@ -73,24 +62,11 @@ class Stream(Generic[T]):
     async def __anext__(self) -> T:
         """Return the next item."""
         while not self._ready:
-            # Kept here while it is completed, so that a cancelled task does not lose it.
-            if self._next is None:
-                self._next = await self._source.next()
-            if self._next is None:
+            item = await self._source.next()
+            if item is None:
                 raise StopAsyncIteration
-            item = self._next if self._complete is None else await self._completed(self._complete)
-            self._next = None
             self._ready.extend(self._convert(item))
         return self._ready.popleft()
-
-    async def _completed(self, complete: Callable[[Any], Awaitable[Any]]) -> Any:
-        if self._is_completing:
-            raise RuntimeError("another task already waits for the next item: read the stream in one task")
-        self._is_completing = True
-        try:
-            return await complete(self._next)
-        finally:
-            self._is_completing = False
 
 
 class Unfit:
@@ -101,26 +77,15 @@ class Unfit:
 
     def __init__(self) -> None:
         """Start without any sender."""
-        self._known = set[tuple[str | None, str | None]]()
+        self._known = set[tuple[str | None, str]]()
         self.missed = 0
 
-    def note_unfetched(self, sender: str | None, name: str, error: Exception) -> None:
-        """Log a long value that could not be fetched, unless one of the same sender was logged."""
-        if self._is_first(sender, None):
-            _log.warning("Messages of %r to %r were lost: 1, which could not be fetched: %s", sender, name, error)
-
     def note(self, sender: str | None, name: str, topic: Any, error: Exception) -> None:
-        """Log a value, unless one of the same sender was logged for this topic."""
-        if self._is_first(sender, name):
-            _log.warning("%r sends values to %r that do not fit %r: %s", sender, name, topic, error)
-
-    def _is_first(self, sender: str | None, name: str | None) -> bool:
-        """Count a loss, and return whether to log it."""
+        """Count a value as lost, and log it unless one of the same sender was logged for this topic."""
         self.missed += 1
-        if (sender, name) in self._known or len(self._known) >= self.MAX:
-            return False
-        self._known.add((sender, name))
-        return True
+        if (sender, name) not in self._known and len(self._known) < self.MAX:
+            self._known.add((sender, name))
+            _log.warning("%r sends values to %r that do not fit %r: %s", sender, name, topic, error)
 
 
 @dataclass
@@ -246,7 +211,7 @@ class Message(_Message[T]):
     topic: str = ""
     """Topic of the message, such as `room/12` for a subscriber of `room/`.
 
-    Members before version 0.4, in Rust before 0.5, do not send it. It is then the subscribed topic, such as `room/`.
+    A name of more than 255 bytes is not sent. This is then the subscribed topic, such as `room/`.
     """
 
     def __new__(cls, value: T, sender: str | None, missed: int, *, is_proven: bool = False, topic: str = "") -> Self:
