@@ -1,7 +1,4 @@
-"""Measures how long the sender of a value takes to encode it: `python python/bench/values.py`.
-
-It uses only `swim.Topic`, so it also runs with the package of an earlier release.
-"""
+"""Measures how long the sender of a value takes to encode it: `python python/bench/values.py`."""
 
 import dataclasses
 import timeit

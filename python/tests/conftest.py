@@ -1,7 +1,6 @@
 """Fixtures: async tests, a key, and members in other processes."""
 
 import asyncio
-import importlib.metadata
 import inspect
 import os
 import secrets
@@ -9,7 +8,6 @@ import subprocess
 import sys
 from contextlib import asynccontextmanager
 from pathlib import Path
-from types import ModuleType
 
 import pytest
 
@@ -67,7 +65,7 @@ def run_python():
 
     def run(program, *arguments, status=0):
         ended = subprocess.run(
-            # Later releases of Python warn of every fork in a process with threads.
+            # Python 3.12 and later warn of every fork in a process with threads.
             [sys.executable, "-W", "ignore::DeprecationWarning", "-c", program, *map(str, arguments)],
             capture_output=True,
             text=True,
@@ -91,35 +89,6 @@ def run_program():
         return ended.stdout
 
     return run
-
-
-@pytest.fixture(scope="session")
-def releases(tmp_path_factory):
-    """Return the class `Topic` of earlier releases, by version."""
-    commits = {"0.5.0": "56150805", "0.6.0": "8a46cbec", "0.7.0": "9f9b690c", "0.8.0": "705f8595", "0.9.0": "d95fde97"}
-    return {name: topic_of_release(commit, tmp_path_factory.mktemp("release")) for name, commit in commits.items()}
-
-
-def topic_of_release(commit, folder):
-    """Return the class `Topic` of a release, from its source."""
-    package = ModuleType("swim")
-    package.__path__ = [str(folder)]
-    archive = subprocess.run(
-        ["git", "archive", f"{commit}:python/src/swim"], cwd=Path(__file__).parents[2], capture_output=True, check=True
-    )
-    subprocess.run(["tar", "-x", "-C", folder], input=archive.stdout, check=True)
-    current = {name: sys.modules.pop(name) for name in list(sys.modules) if name.split(".")[0] == "swim"}
-    try:
-        sys.modules["swim"] = package
-        topic = importlib.import_module("swim.topics").Topic
-        if importlib.metadata.version("pydantic") == "2.0":
-            # This function of earlier releases fails there for each topic, which would leave nothing to compare.
-            sys.modules["swim.libraries"].is_pydantic_dataclass = current["swim.libraries"].is_pydantic_dataclass
-        return topic
-    finally:
-        for name in [name for name in sys.modules if name.split(".")[0] == "swim"]:
-            del sys.modules[name]
-        sys.modules.update(current)
 
 
 class Peer:

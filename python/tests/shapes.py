@@ -1,7 +1,4 @@
-"""Shapes of programs that receive SIGTERM. `python shapes.py LOOP` plays all, and prints how each has ended.
-
-It uses only what release 0.4.0 has, so that it can be played with earlier packages.
-"""
+"""Shapes of programs that receive SIGTERM. `python shapes.py LOOP` plays all, and prints how each has ended."""
 
 import asyncio
 import gc

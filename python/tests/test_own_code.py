@@ -58,20 +58,24 @@ def stamped(model):
 
 
 texts = st.text("ab1", max_size=4)
-FIELDS = [
+LOSSLESS = [
     (float, st.floats(-9, 9)),
     (Decimal, st.decimals(-9, 9, places=2)),
     (datetime, st.datetimes(timezones=st.sampled_from([None, UTC]))),
     (str, texts),
     (str | None, texts | st.none()),
     (int | str, st.integers() | texts),
-    (date | str, st.dates() | texts),
     (bytes, texts.map(str.encode)),
     (timedelta, st.timedeltas(timedelta(0), timedelta(9))),
     (list[int], st.lists(st.integers(), max_size=3)),
-    (Colour, st.just(Colour.RED)),
-    (Any, st.dates() | texts | st.just(b"a") | st.just(pydantic.SecretStr("a"))),
-    (dict[str, Any], st.fixed_dictionaries({"key": texts | st.just(pydantic.SecretStr("a"))})),
+    (Any, st.dates() | texts),
+    (dict[str, Any], st.fixed_dictionaries({"key": texts})),
+]
+LOSSY = [
+    (Colour, st.just(Colour.RED)),  # `changed` makes its text invalid
+    (date | str, st.dates() | texts),
+    (Any, st.just(b"a") | st.just(pydantic.SecretStr("a"))),
+    (dict[str, Any], st.just({"key": pydantic.SecretStr("a")})),
     (pydantic.SecretStr, st.just(pydantic.SecretStr("a"))),
     (pydantic.SecretStr | None, st.none() | st.just(pydantic.SecretStr("a"))),
 ]
@@ -91,9 +95,9 @@ METHODS = {
 
 
 @st.composite
-def values(draw):
+def values(draw, fields):
     """Draw a model with own code, and put it alone or into another type."""
-    (one, ones), (other, others) = draw(st.sampled_from(FIELDS)), draw(st.sampled_from(FIELDS))
+    (one, ones), (other, others) = draw(st.sampled_from(fields)), draw(st.sampled_from(fields))
     hints = {"a": Annotated[one, draw(st.sampled_from(MARKS))], "b": other, "stamp": int, "colour": Colour}
     methods = {name: METHODS[name]() for name in draw(st.sets(st.sampled_from(sorted(METHODS)), max_size=3))}
     config = {"model_config": {"use_enum_values": True} if draw(st.booleans()) else {}}
@@ -106,43 +110,35 @@ def values(draw):
     return draw(st.sampled_from([*places, (dict[str, Any], value.model_dump()), (model, value.model_dump())]))
 
 
-def delivered(topic_class, kind, value):
-    """Return the body that a release has sent and read, or `None`."""
-    try:
-        topic = topic_class("t", kind)
-        is_json, body = topic.encode(value)
-        topic.decode_question(is_json, body)
-    except (TypeError, ValueError):
-        return None
-    return body
-
-
 @pytest.mark.filterwarnings("ignore:Pydantic serializer warnings")
-def test_what_a_release_has_delivered_is_delivered_and_no_secret_is_masked(releases):
-    topics = releases["0.5.0"], releases["0.6.0"]
+def test_no_secret_is_sent_masked():
     outcomes = Counter()
 
     @drawn
-    @given(values())
+    @given(values(LOSSLESS + LOSSY))
     def check(pair):
         kind, value = pair
-        earlier = [body for topic in topics if (body := delivered(topic, kind, value)) and MASK not in body]
         try:
-            topic = swim.Topic("t", kind)
-            is_json, body = topic.encode(value)
+            _, body = swim.Topic("t", kind).encode(value)
         except ValueError:
-            assert not earlier
             outcomes["refused"] += 1
-            return
-        assert MASK not in body
-        if earlier:
-            topic.decode_question(is_json, body)
-            assert body.rstrip() in [each.rstrip() for each in earlier]
-        outcomes[f"also by {len(earlier)} releases"] += 1
+        else:
+            assert MASK not in body
+            outcomes["sent"] += 1
 
     check()
-    print(outcomes)
-    assert min(outcomes[each] for each in ("refused", "also by 1 releases", "also by 2 releases")) > 10
+    assert min(outcomes["refused"], outcomes["sent"]) > 10
+
+
+@pytest.mark.filterwarnings("ignore:Pydantic serializer warnings")
+@drawn
+@given(values(LOSSLESS))
+def test_a_model_with_own_code_is_sent_as_pydantic_writes_it(pair):
+    kind, value = pair
+    is_json, body = swim.Topic("t", kind).encode(value)
+    assert is_json
+    if isinstance(value, pydantic.BaseModel):
+        assert json.loads(body) == value.model_dump(mode="json")
 
 
 class Priced(pydantic.BaseModel, use_enum_values=True):

@@ -1,11 +1,10 @@
-"""Values of drawn types arrive equal, with each library and with none, and as in earlier releases."""
+"""Values of drawn types arrive equal, with each library and with none, and have a fixed JSON."""
 
 import dataclasses
 import enum
 import json
 import os
 import re
-import subprocess
 import sys
 from collections import Counter, OrderedDict, deque
 from collections.abc import Iterable, Mapping, Sequence
@@ -13,8 +12,7 @@ from contextlib import contextmanager
 from datetime import UTC, date, datetime, time, timedelta, timezone
 from decimal import Decimal
 from ipaddress import IPv4Address
-from pathlib import Path, PurePosixPath
-from types import ModuleType
+from pathlib import PurePosixPath
 from typing import Annotated, Any, Generic, Literal, NamedTuple, TypedDict, TypeVar, Union
 from unittest import mock
 from uuid import UUID, uuid4
@@ -29,7 +27,6 @@ from hypothesis import strategies as st
 import swim
 from swim import libraries
 
-RELEASES = {"0.3.0": "e95c3cb8", "0.4.0": "9a035194"}
 LIBRARIES = [(), ("msgspec",), ("pydantic",), ("msgspec", "pydantic")]
 # For more random types and values: SWIM_EXAMPLES=2000 .ci/run python
 drawn = settings(
@@ -49,24 +46,6 @@ def installed(names):
     with mock.patch.object(libraries, "_installed", lambda name: sys.modules[name] if name in names else None):
         yield
     libraries._codec.cache_clear()
-
-
-def topic_of_release(commit, names):
-    """Return the class `Topic` of a release, from its source."""
-    hidden = dict.fromkeys({"msgspec", "pydantic"} - set(names))
-    with mock.patch.dict(sys.modules, hidden):
-        for name in ("values", "typed", "topics"):
-            command = ["git", "show", f"{commit}:python/src/swim/{name}.py"]
-            shown = subprocess.run(command, cwd=Path(__file__).parent, capture_output=True, text=True, check=False)
-            assert shown.returncode == 0 or name == "typed", shown.stderr
-            module = sys.modules[f"swim.{name}"] = ModuleType(f"swim.{name}")
-            exec(shown.stdout, module.__dict__)
-    return module.Topic
-
-
-def sent(topic, value):
-    is_json, body = topic.encode(value)
-    return is_json, body.join() if hasattr(body, "parts") else body  # as in 0.4.0
 
 
 class Colour(enum.Enum):
@@ -219,7 +198,7 @@ def test_a_value_arrives_equal_or_is_refused_by_its_sender(names):
         kind, value = pair
         try:
             topic = swim.Topic("t", kind)
-            message = sent(topic, value)
+            message = topic.encode(value)
         except TypeError as error:
             assert "cannot be sent" in str(error) or "cannot be distinguished" in str(error)  # noqa: PT017
         except ValueError as error:
@@ -234,38 +213,70 @@ def test_a_value_arrives_equal_or_is_refused_by_its_sender(names):
     assert len(equal) > 30
 
 
-@pytest.mark.parametrize("names", [(), ("msgspec", "pydantic")], ids=str)
-@pytest.mark.parametrize("release", RELEASES)
-def test_a_value_that_arrived_in_a_release_arrives_between_it_and_this_one(release, names):
-    old_topic, latest = (topic_of_release(RELEASES[each], names) for each in (release, "0.4.0"))
-    compared = []
+class Span(NamedTuple):
+    days: int
+    since: date
 
-    @settings(drawn, max_examples=200)
-    @given(typed_values(PLAIN + OTHERS if names else PLAIN))
-    def check(pair):
-        kind, value = pair
-        try:
-            old = old_topic("t", kind, int)
-            message = sent(old, value)
-            if old.decode_question(*message) != value:
-                return
-        except Exception:
-            return
-        try:
-            new = swim.Topic("t", kind)
-            ours = sent(new, value)
-        except (TypeError, ValueError) as error:
-            # Types whose other values arrive changed, and a variant that only 0.3.0 prefers to a later one.
-            is_lossy = "secret" in str(error) or "cannot be distinguished" in str(error)
-            assert is_lossy or latest("t", kind).decode_question(*message) != value
-            return
-        assert new.decode_question(*message) == value
-        assert old.decode_question(*ours) == value
-        compared.append(value)
 
+PLAIN_JSON = [
+    (int, 2**70, 1180591620717411303424),
+    (float, 0.5, 0.5),
+    (bool, True, True),
+    (str, "é", "é"),
+    (type(None), None, None),
+    (date, date(2026, 1, 7), "2026-01-07"),
+    (datetime, datetime(2026, 1, 7, 12, 0, 0, 5), "2026-01-07T12:00:00.000005"),
+    (datetime, datetime(2026, 1, 7, tzinfo=timezone(timedelta(hours=-3.5))), "2026-01-07T00:00:00-03:30"),
+    (time, time(12, 30), "12:30:00"),
+    (UUID, UUID(int=1), "00000000-0000-0000-0000-000000000001"),
+    (Decimal, Decimal("0.10"), "0.10"),
+    (Size, Size.SMALL, 1),
+    (Colour, Colour.RED, "red"),
+    (Colour, Colour.PAIR, [1, 2]),
+    (Rights, Rights.READ | Rights.WRITE, 3),
+    (Literal[1, "a"], "a", "a"),
+    (Counted, counted(3), {"count": 3}),
+    (Sequence[int], [1], [1]),
+    (tuple[int, str], (1, "a"), [1, "a"]),
+    (frozenset[int], frozenset({1}), [1]),
+    (dict[int, str], {1: "a"}, {"1": "a"}),
+    (dict[bool, int], {True: 1}, {"true": 1}),
+    (Mapping[date, float], {date(2026, 1, 7): 0.5}, {"2026-01-07": 0.5}),
+    (Page[int], Page([1]), {"items": [1], "first": None}),
+    (Span, Span(1, date(2026, 1, 7)), [1, "2026-01-07"]),
+    (TypedDict("Fields", {"a": int}), {"a": 1}, {"a": 1}),
+    (int | date, date(2026, 1, 7), "2026-01-07"),
+]
+LIBRARY_JSON = [
+    (timedelta, timedelta(days=1, seconds=5), "P1DT5S"),
+    (PurePosixPath, PurePosixPath("/a"), "/a"),
+    (IPv4Address, IPv4Address("10.0.0.1"), "10.0.0.1"),
+    (deque[date], deque([date(2026, 1, 7)]), ["2026-01-07"]),
+    (OrderedDict[str, int], OrderedDict(a=1), {"a": 1}),
+    (Job, Job(dryRun=True), {"dry_run": True}),
+    (Strict, Strict(day=date(2026, 1, 7)), {"day": "2026-01-07"}),
+    (Aliased, Aliased(dryRun=True), {"dry_run": True}),
+    (Renamed, Renamed(timedelta(seconds=5)), {"tookSoLong": "PT5S"}),
+]
+
+
+def assert_json(kind, value, expected):
+    topic = swim.Topic("t", kind)
+    is_json, body = topic.encode(value)
+    assert (is_json, json.loads(body)) == (True, expected)
+    assert topic.decode_question(True, json.dumps(expected).encode()) == value
+
+
+@pytest.mark.parametrize("names", LIBRARIES, ids=str)
+@pytest.mark.parametrize(("kind", "value", "expected"), PLAIN_JSON)
+def test_a_plain_value_has_the_same_json_with_each_library(names, kind, value, expected):
     with installed(names):
-        check()
-    assert len(compared) > 50
+        assert_json(kind, value, expected)
+
+
+@pytest.mark.parametrize(("kind", "value", "expected"), LIBRARY_JSON)
+def test_a_value_that_needs_a_library_has_a_fixed_json(kind, value, expected):
+    assert_json(kind, value, expected)
 
 
 @dataclasses.dataclass
@@ -283,7 +294,7 @@ class Urgent(Order):
 @pytest.mark.parametrize("kind", [Order, Order | Counted])
 def test_a_value_beside_a_union_may_have_a_compatible_type(kind, order):
     topic = swim.Topic("t", kind)
-    assert topic.decode_question(*sent(topic, order)) == Order(order.id, 3.0)
+    assert topic.decode_question(*topic.encode(order)) == Order(order.id, 3.0)
 
 
 @dataclasses.dataclass
@@ -347,7 +358,7 @@ def test_a_value_that_would_not_arrive_equal_is_refused_with_the_place(kind, val
 
 def arrived(kind, value):
     topic = swim.Topic("t", kind)
-    return topic.decode_question(*sent(topic, value))
+    return topic.decode_question(*topic.encode(value))
 
 
 class Deferred(Job, defer_build=True):
@@ -458,19 +469,14 @@ async def test_unset_fields_arrive_unset_and_readers_without_types_get_all_field
         _, echoed = await alice.ask(swim.Topic("echo", kind, kind), (b"\n", patch))
     assert echoed == patch
     assert echoed.model_dump(exclude_unset=True) == {"jobs": {1: [{}, {"dry_run": False}]}}
-    message = sent(swim.Topic("t", Patch), patch)
+    message = swim.Topic("t", Patch).encode(patch)
     assert json.loads(message[1]) == patch.model_dump(mode="json")
-    assert (
-        topic_of_release(RELEASES["0.4.0"], ["pydantic"])("t", Job, int).decode_question(
-            *sent(swim.Topic("t", Job), Job())
-        )
-        == Job()
-    )
+    assert json.loads(swim.Topic("t", Job).encode(Job())[1]) == {"dry_run": False}
 
 
 def test_a_damaged_list_of_unset_fields_is_an_error():
     topic = swim.Topic("t", Job)
-    is_json, body = sent(topic, Job())
+    is_json, body = topic.encode(Job())
     with pytest.raises(ValueError, match="invalid list of unset fields"):
         topic.decode_question(is_json, body[:-41] + b"\n")
 
@@ -491,13 +497,13 @@ def test_a_field_that_gets_its_own_value_arrives_although_its_alias_names_anothe
         b: Any
 
     topic = swim.Topic("t", Record)
-    assert topic.decode_question(*sent(topic, Record(**given))).a == expected
+    assert topic.decode_question(*topic.encode(Record(**given))).a == expected
 
 
 def test_a_field_that_keeps_the_raw_input_of_another_arrives():
     record = pydantic.create_model("Record", raw=(Any, pydantic.Field(validation_alias="ids")), ids=(list[int], ...))
     topic = swim.Topic("t", record)
-    assert topic.decode_question(*sent(topic, record(ids=(1, 2)))).raw == [1, 2]
+    assert topic.decode_question(*topic.encode(record(ids=(1, 2)))).raw == [1, 2]
 
 
 def test_fields_that_are_written_and_read_under_each_others_name_arrive_with_their_conversions():
@@ -506,7 +512,7 @@ def test_fields_that_are_written_and_read_under_each_others_name_arrive_with_the
         b: Any = pydantic.Field(alias="a")
 
     topic = swim.Topic("t", Swapped)
-    received = topic.decode_question(*sent(topic, Swapped(b=date(2026, 1, 7), a=(1, b"x"))))
+    received = topic.decode_question(*topic.encode(Swapped(b=date(2026, 1, 7), a=(1, b"x"))))
     assert (received.a, received.b) == ("2026-01-07", [1, "x"])
 
 
@@ -630,7 +636,7 @@ def test_with_any_options_of_its_library_a_value_arrives_equal_or_is_refused(pai
         kind, value = pair
         topic = swim.Topic("t", kind)
         try:
-            message = sent(topic, value)
+            message = topic.encode(value)
         except ValueError:
             # "The check always finds secrets", even one that its alias would restore from an equal field.
             assert "SecretStr" in repr(value) or not is_restored_by_its_library(value)
@@ -656,11 +662,11 @@ class Revealed(Login):
 
 def test_a_secret_is_sent_if_its_model_reveals_it():
     topic = swim.Topic("t", Revealed)
-    assert topic.decode_question(*sent(topic, Revealed(password="a"))) == Revealed(password="a")
+    assert topic.decode_question(*topic.encode(Revealed(password="a"))) == Revealed(password="a")
 
 
 def test_a_model_keeps_the_names_of_its_fields_in_json():
-    assert json.loads(sent(swim.Topic("t", Job), Job(dryRun=True))[1]) == {"dry_run": True}
+    assert json.loads(swim.Topic("t", Job).encode(Job(dryRun=True))[1]) == {"dry_run": True}
 
 
 def test_no_library_is_imported_before_a_type_needs_it(run_python):
@@ -680,11 +686,11 @@ def test_no_library_is_imported_before_a_type_needs_it(run_python):
 def test_a_model_that_decodes_its_bytes_is_sent(kind, config):
     model = pydantic.create_model("Model", __config__=config, field=kind)
     topic = swim.Topic("t", model)
-    assert topic.decode_question(*sent(topic, model(field=b"\xff"))).field == b"\xff"
+    assert topic.decode_question(*topic.encode(model(field=b"\xff"))).field == b"\xff"
 
 
 def test_keys_of_bytes_need_msgspec():
     topic = swim.Topic("t", dict[bytes, int])
-    assert topic.decode_question(*sent(topic, {b"\xff": 1})) == {b"\xff": 1}
+    assert topic.decode_question(*topic.encode({b"\xff": 1})) == {b"\xff": 1}
     with installed(["pydantic"]), pytest.raises(TypeError, match="keys"):
         swim.Topic("t", dict[bytes, int])

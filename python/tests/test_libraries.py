@@ -1,4 +1,4 @@
-"""A value that an earlier release delivered as meant still arrives, and no value arrives changed by a library.
+"""No value arrives changed by a library, and a value that the libraries preserve is not refused.
 
 These tests run with all supported versions of pydantic and msgspec. An old pydantic ignores the options that it lacks.
 """
@@ -13,7 +13,7 @@ from collections import Counter
 from datetime import date, timedelta
 from decimal import Decimal
 from pathlib import Path
-from typing import Annotated, Any
+from typing import Annotated, Any, NamedTuple
 
 import msgspec
 import pydantic
@@ -28,16 +28,15 @@ DAY = date(2026, 1, 7)
 REFUSED, UNREADABLE = "refused by the sender", "refused by the receiver"
 
 
-def outcome(kind, value, sender=swim.Topic, receiver=None):
+def outcome(kind, value):
     """Return the `repr` of the value that arrives, which shows its classes and equates NaNs, or who refuses it."""
+    topic = swim.Topic("t", kind)
     try:
-        message = sender("t", kind).encode(value)
-    except Exception as error:
-        if sender is swim.Topic and not isinstance(error, ValueError):
-            raise
+        message = topic.encode(value)
+    except ValueError:
         return REFUSED
     try:
-        return repr((receiver or sender)("t", kind).decode_question(*message))
+        return repr(topic.decode_question(*message))
     except ValueError:
         return UNREADABLE
 
@@ -100,34 +99,65 @@ def checked_record(kind):
     return dataclasses.make_dataclass("Record", [("inner", kind)], namespace={"__post_init__": same})
 
 
-FIELDS = [
-    (int, [4, 2**70]),
-    (float, [0.5, math.inf]),
-    (float | None, [0.5, None, math.nan]),
-    (str, ["", "null"]),
-    (bytes, [b"", b"abcd", b"\xff"]),
-    (Decimal, [Decimal("0.10")]),
-    (timedelta, [timedelta(1)]),
-    (date | str, [DAY, "today", "2026-01-07"]),
-    (Start | Stop, [Start(id=7), Stop(id=7)]),
-    (list[int] | tuple[int, ...], [[1], (1,)]),
-    (re.Pattern, [re.compile("a"), re.compile("a", re.IGNORECASE)]),
-    (dict[Level, int], [{Level.LOW: 1, Level.HIGH: 2}]),
-    (dict[int | str, int], [{"a": 1}, {1: 1}, {1: 1, "1": 2}]),
-    (Any, ["a", [None, 1], [None, math.inf], {True: 1, "true": 2}, {Level.LOW: 1, "low": 2}]),
-]
-CONFIGS = [
-    {"extra": "forbid"},
-    {"extra": "allow"},
-    {"populate_by_name": True},
-    {"serialize_by_alias": True},
-    {"str_strip_whitespace": True},
-    {"ser_json_bytes": "base64"},
-    {"val_json_bytes": "base64"},
-    {"ser_json_inf_nan": "strings" if hasattr(pydantic, "FailFast") else "constants"},  # both are from 2.8
-    {"ser_json_temporal": "milliseconds"},
-]
-OPTIONS = [{}, {}, {}, {"alias": "other"}, {"serialization_alias": "other"}]
+class Choices(NamedTuple):
+    """The parts of a random value."""
+
+    fields: list[tuple[Any, list[Any]]]
+    floats: list[float]
+    configs: list[dict[str, Any]]
+    options: list[dict[str, str]]
+
+
+LOSSLESS = Choices(
+    fields=[
+        (int, [4, 2**70]),
+        (float, [0.5]),
+        (float | None, [0.5, None]),
+        (str, ["", "null"]),
+        (bytes, [b"", b"abcd"]),
+        (Decimal, [Decimal("0.10")]),
+        (timedelta, [timedelta(1)]),
+        (date | str, ["today"]),
+        (Start | Stop, [Start(id=7)]),
+        (list[int] | tuple[int, ...], [[1]]),
+        (re.Pattern, [re.compile("a")]),
+        (dict[Level, int], [{Level.LOW: 1, Level.HIGH: 2}]),
+        (dict[int | str, int], [{"a": 1}]),
+        (Any, ["a", [None, 1]]),
+    ],
+    floats=[0.5],
+    configs=[
+        {"extra": "forbid"},
+        {"extra": "allow"},
+        {"populate_by_name": True},
+        {"str_strip_whitespace": True},
+        {"ser_json_inf_nan": "strings" if hasattr(pydantic, "FailFast") else "constants"},  # both are from 2.8
+    ],
+    options=[{}, {}, {}, {"serialization_alias": "other"}],
+)
+ALL = Choices(
+    fields=[
+        *LOSSLESS.fields,
+        (float, [math.inf]),
+        (float | None, [math.nan]),
+        (bytes, [b"\xff"]),
+        (date | str, [DAY, "2026-01-07"]),
+        (Start | Stop, [Stop(id=7)]),
+        (list[int] | tuple[int, ...], [(1,)]),
+        (re.Pattern, [re.compile("a", re.IGNORECASE)]),
+        (dict[int | str, int], [{1: 1}, {1: 1, "1": 2}]),
+        (Any, [[None, math.inf], {True: 1, "true": 2}, {Level.LOW: 1, "low": 2}]),
+    ],
+    floats=[*LOSSLESS.floats, math.inf],
+    configs=[
+        *LOSSLESS.configs,
+        {"serialize_by_alias": True},
+        {"ser_json_bytes": "base64"},
+        {"val_json_bytes": "base64"},
+        {"ser_json_temporal": "milliseconds"},
+    ],
+    options=[*LOSSLESS.options, {"alias": "other"}],
+)
 
 
 def draw_container(rng, kind, value, meant):
@@ -142,54 +172,61 @@ def draw_container(rng, kind, value, meant):
     return kind, value, meant
 
 
-def draw_model(rng, kind, value, meant):
+def draw_model(rng, choices, kind, value, meant):
     if rng.random() < 0.2:
         kind = Annotated[kind, pydantic.AfterValidator(same)]
     kind, value, meant = draw_container(rng, kind, value, meant)
     code = rng.sample([*CHECKS, *CHANGES], rng.randrange(3))
-    config = {name: each for options in rng.sample(CONFIGS, rng.randrange(4)) for name, each in options.items()}
-    model = model_with(kind, code, config, **rng.choice(OPTIONS))
+    configs = rng.sample(choices.configs, rng.randrange(4))
+    config = {name: each for options in configs for name, each in options.items()}
+    model = model_with(kind, code, config, **rng.choice(choices.options))
     changes = {"price": 1.2 if "round" in code else 1.25, "count": int("raise count" in code)}
     return model, filled(model, value), filled(model, meant, **changes)
 
 
-def draw(rng):
+def draw(rng, choices):
     """Return a type, a value, and the value that its program means to arrive."""
     if rng.random() < 0.1:
-        fields = [("limit", float, rng.choice([0.5, math.inf])), ("note", str | None, "")]
+        fields = [("limit", float, rng.choice(choices.floats)), ("note", str | None, "")]
         options = {name: rng.random() < 0.5 for name in ("omit_defaults", "array_like", "tag")}
         struct = msgspec.defstruct("Struct", fields, rename=rng.choice([None, "upper"]), **options)
-        value = struct(rng.choice([0.5, math.inf]), rng.choice([None, ""]))
+        value = struct(rng.choice(choices.floats), rng.choice([None, ""]))
         return draw_container(rng, struct, value, value)
-    kind, samples = rng.choice(FIELDS)
+    kind, samples = rng.choice(choices.fields)
     value = rng.choice(samples)
     drawn = kind, value, value
     for _ in range(rng.choice([0, 1, 1, 1, 2])):
-        drawn = draw_model(rng, *drawn)
+        drawn = draw_model(rng, choices, *drawn)
     return draw_container(rng, *drawn)
 
 
-def test_no_drawn_value_fares_worse_than_with_an_earlier_release(releases):
+def seeds():
     first = int(os.environ.get("TEST_SEED", "0"))
-    outcomes, failures = Counter(), []
-    for seed in range(first, first + 4 * int(os.environ.get("SWIM_EXAMPLES", "100"))):
-        kind, value, meant = draw(random.Random(seed))
-        now = outcome(kind, value)
-        for version in ("0.6.0", "0.7.0", "0.8.0", "0.9.0"):
-            release = releases[version]
-            before = outcome(kind, value, release)
-            if before == repr(meant):
-                mixed = outcome(kind, value, release, swim.Topic), outcome(kind, value, swim.Topic, release)
-                is_worse = {now, *mixed} != {before}
-                outcomes[version, "delivered"] += 1
-            else:
-                is_worse = now not in (repr(meant), REFUSED, UNREADABLE, before)
-                outcomes[version, "not delivered"] += 1
-            if is_worse:
-                failures.append(f"TEST_SEED={seed}: {value!r} is {now}; with {version} {before}")
-    assert not failures, "\n".join(failures)
-    assert len(outcomes) == 8
-    assert min(outcomes.values()) > outcomes.total() / 30
+    return range(first, first + 4 * int(os.environ.get("SWIM_EXAMPLES", "100")))
+
+
+def test_a_random_value_arrives_as_meant_or_is_refused():
+    outcomes = Counter()
+    for seed in seeds():
+        kind, value, meant = draw(random.Random(seed), ALL)
+        arrived = outcome(kind, value)
+        assert arrived in (repr(meant), REFUSED, UNREADABLE), f"TEST_SEED={seed}"
+        outcomes["delivered" if arrived == repr(meant) else arrived] += 1
+    assert outcomes["delivered"] > outcomes.total() / 3
+    assert outcomes[REFUSED] > outcomes.total() / 10
+
+
+def test_a_random_value_that_no_library_changes_arrives_as_meant():
+    for seed in seeds():
+        kind, value, meant = draw(random.Random(seed), LOSSLESS)
+        assert outcome(kind, value) == repr(meant), f"TEST_SEED={seed}"
+
+
+@pytest.mark.parametrize("code", [*CHECKS, None])
+@pytest.mark.parametrize("config", [{}, {"serialize_by_alias": True}])
+def test_a_field_with_an_alias_arrives(code, config):
+    model = model_with(int, [code] if code else [], config | {"populate_by_name": True}, alias="other")
+    assert outcome(model, filled(model, 4)) == repr(filled(model, 4))
 
 
 @pytest.mark.parametrize(

@@ -1,4 +1,4 @@
-"""Programs written for releases 0.5.0 and 0.6.0. Those named `written_for_0_5` pass with that release, too."""
+"""Rules that applications rely on: the errors of timeouts, which messages run a handler, and their order."""
 
 import asyncio
 import socket
@@ -22,7 +22,7 @@ async def errors_of_calls_to_a_hung_service(member):
         return await asyncio.gather(*(bob.ask("hangs", timeout=0.5) for _ in range(20)), return_exceptions=True)
 
 
-async def test_written_for_0_5_a_call_to_a_hung_service_times_out(member):
+async def test_a_call_to_a_hung_service_times_out(member):
     for error in await errors_of_calls_to_a_hung_service(member):
         assert isinstance(error, swim.TimedOut), repr(error)
         assert isinstance(error, TimeoutError)
@@ -34,7 +34,7 @@ async def test_a_call_that_no_member_had_time_for_is_also_unanswered_and_safe_to
     assert all(isinstance(error, swim.Unanswered) for error in unbegun)
 
 
-async def test_written_for_0_5_a_handler_that_publishes_on_its_own_topic_runs_once(member):
+async def test_a_handler_that_publishes_on_its_own_topic_runs_once(member):
     async with member("shop") as shop, member("audit", shop) as audit:
         booked = []
 
@@ -68,7 +68,7 @@ async def test_a_published_message_runs_a_handler_on_request_and_is_logged_other
     assert '"plain"' in caplog.text
 
 
-async def test_written_for_0_5_json_does_not_overtake_bytes_in_one_subscription(member):
+async def test_json_does_not_overtake_bytes_in_one_subscription(member):
     async with member("alice") as alice, member("bob", alice) as bob:
         jobs = alice.subscribe("job/")
         await bob.reading("job/part", timeout=100)
@@ -87,7 +87,7 @@ def late_seed():
         yield f"127.0.0.1:{reserved.getsockname()[1]}"
 
 
-async def test_written_for_0_5_the_wait_for_key_values_outlasts_a_late_seed(member, late_seed):
+async def test_the_wait_for_key_values_outlasts_a_late_seed(member, late_seed):
     async with member("bob", join=late_seed) as bob:
         ready = asyncio.create_task(bob.stores_ready(timeout=100))
         await asyncio.sleep(4.5)  # longer than a member waits for its seeds
@@ -95,7 +95,7 @@ async def test_written_for_0_5_the_wait_for_key_values_outlasts_a_late_seed(memb
             await ready
 
 
-async def test_the_wait_for_key_values_without_a_seed_ends_with_the_errors_of_both_releases(member, late_seed):
+async def test_the_wait_for_key_values_without_a_seed_raises_a_timeout_that_is_also_unanswered(member, late_seed):
     async with member("bob", join=late_seed) as bob:
         with pytest.raises(TimeoutError) as raised:
             await bob.stores_ready(timeout=0.1)
