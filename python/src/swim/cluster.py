@@ -578,10 +578,10 @@ class Cluster(Running):
         the same, and also waits for the whole `timeout` while no member serves the topic. Retries stop once
         `max_crashes` processes have died with the request, which may be the cause; `None` sets no limit.
 
-        With `keep_order`, the call keeps its place among this member's calls under overload, however little time it has
-        left. With `protect_long_jobs`, it keeps its place only while it has time for the longest recent job, so that a
-        burst cancels few slow jobs midway. With `ignore_failures`, it goes to a member that keeps failing as to any
-        other.
+        Under overload, calls that have too little time left are shed before they start. `keep_order` turns that off,
+        for jobs that must start in the order of their calls; set it in all callers of a topic or in none.
+        `protect_long_jobs` sheds a call unless it has time for the longest recent job, so that a burst cancels few slow
+        jobs midway. `ignore_failures` bypasses the circuit breaker, for handlers whose errors are ordinary results.
 
         `wait_for_handler` is the number of seconds to wait for a member that serves the topic, within `timeout`. It
         does not allow a second execution. By default it is 1, or the whole `timeout` with `keep_trying` or while a
@@ -790,7 +790,7 @@ class Cluster(Running):
         thread, this method waits until the event loop has created that task.
 
         A message from `tell` runs the handler, too, unless this member subscribes to its topic. With `published`, so
-        does one from `publish`.
+        does one from `publish`: use that to process events with a handler instead of a loop over `subscribe`.
 
         A generator function sends several responses, as fast as its caller reads them with `ask_many`:
 

@@ -147,7 +147,7 @@ def _pydantic(kind: Any) -> _Codec:
             raise NameError(error.message) from error
         raise TypeError("pydantic does not support it. Use a dataclass or JSON types") from error
     validate = getattr(kind, "model_validate", adapter.validate_python)  # which a model may override
-    # Fields are written by name, as in every release, so they must be read by name. pydantic 2.11 has added that.
+    # Fields are written by name, so they must be read by name. pydantic 2.11 has added that.
     by_name = {"by_name": True} if _accepts(adapter.validate_json, "by_name") else {}
     options = by_name if _accepts(validate, "by_name") else {}
 

@@ -113,7 +113,7 @@ class Topic(Generic[Question, Answer]):
 
         A topic that is not served needs no type for responses. Raises `TypeError` for an unsupported type.
         With `checked=False`, the sender does not compare a value with what its own type would read. Use that if the
-        receiver has another type. Values are encoded as before.
+        receiver has another type. The option does not change the JSON, and secrets, infinities and NaNs still raise.
         """
         self.name = name
         self._types = question, answer

@@ -1,7 +1,7 @@
 """Converts values between Python's types and JSON.
 
 Records, containers and `hints.SCALARS` are converted here, so that they need no library and have the same JSON in every
-release. That list is closed: pydantic or msgspec converts every other type, or its topic is refused.
+installation. That list is closed: pydantic or msgspec converts every other type, or its topic is refused.
 """
 
 from __future__ import annotations

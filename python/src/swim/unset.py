@@ -1,6 +1,6 @@
 """Sends which fields of pydantic models are unset, for `model_fields_set` and `exclude_unset` at the receiver.
 
-The JSON must keep all fields, and cannot get further ones: other languages and earlier releases read it. So the names
+The JSON must keep all fields, and cannot get further ones: programs in other languages read it. So the names
 follow it as whitespace, which every reader of JSON ignores: `_MARK`, four characters for each byte, and a line feed.
 The bytes are a compressed tree in JSON, with a list for each sequence, and an object for each record, mapping and set.
 They add about 200 bytes to a value.
