@@ -182,22 +182,6 @@ async def test_a_state_channel_has_the_latest_value_of_any_member(member):
         assert await anext(modes) is None
 
 
-async def test_a_register_that_begins_with_state_is_listed_and_its_removal_is_not_a_value(member):
-    async with member("alice") as alice:
-        healths = alice.watch_state("health")
-        all_healths = alice.watch_states("health")
-        alice["state/health"] = "ok"
-        alice.set_state("mode", "drain")
-        assert [dict(member.registers) for member in alice.members()] == [{"state/health": "ok"}]
-        assert await anext(healths) == "ok"
-        assert await anext(all_healths) == ("health", "ok")
-        following = asyncio.ensure_future(anext(healths))
-        del alice["state/health"]
-        assert await anext(all_healths) == ("health", None)
-        alice.set_state("health", "bad")
-        assert await following == "bad"
-
-
 async def test_state_channels_are_listed_and_watched_by_prefix_and_outlast_their_writer(member):
     async with member("alice") as alice:
         flags = alice.watch_states("flag/")

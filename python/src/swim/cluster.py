@@ -305,14 +305,11 @@ class Cluster(Running):
         return Stream(self._member.store().watch(prefix), lambda change: [StoreChange(*change)])
 
     def watch_state(self, channel: str) -> Stream[str | None]:
-        """Return a stream of the values of a state channel, beginning with the current one.
-
-        It has `None` for a removal by `remove_state`, and skips a removal of the register `state/<channel>`.
-        """
+        """Return a stream of the values of a state channel, beginning with the current one; `None` for a removal."""
         return Stream(self._member.watch_state(channel), lambda write: [_decode_state(write[1])])
 
     def watch_states(self, prefix: str = "") -> Stream[tuple[str, str | None]]:
-        """Return a stream of names and values of the channels that start with `prefix`; `None` for any removal."""
+        """Return a stream of names and values of the channels that start with `prefix`; `None` for a removal."""
         return Stream(self._member.watch_states(prefix), lambda write: [(write[0], _decode_state(write[1]))])
 
     def lock(self, name: str, *, timeout: float | None = None) -> AbstractAsyncContextManager[Lease]:
