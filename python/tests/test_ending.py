@@ -90,21 +90,82 @@ def test_a_forked_child_ends_as_it_wants_and_by_signals(run_python):
     told = run_python("""
 import asyncio, os, signal, swim, sys, time
 
+async def start():
+    return await swim.member("tests", "alice", key=None, bind="127.0.0.1:0")
+
+alice = asyncio.run(start())
+exits = os.fork()
+if not exits:
+    sys.exit(3)
+waits = os.fork()
+if not waits:
+    time.sleep(100)
+print("exits", os.waitstatus_to_exitcode(os.waitpid(exits, 0)[1]))
+os.kill(waits, signal.SIGTERM)
+print("waits", os.waitstatus_to_exitcode(os.waitpid(waits, 0)[1]))
+""")
+    assert told == f"exits 3\nwaits -{int(signal.SIGTERM)}\n"
+
+
+def test_a_forked_child_exits_the_block_of_its_parent_without_a_leave(run_python):
+    told = run_python("""
+import asyncio, os, swim, sys
+
 async def main():
-    async with swim.member("tests", "alice", key=None, bind="127.0.0.1:0"):
-        exits = os.fork()
-        if not exits:
-            sys.exit(3)
-        waits = os.fork()
-        if not waits:
-            time.sleep(100)
-        print("exits", os.waitstatus_to_exitcode(os.waitpid(exits, 0)[1]))
-        os.kill(waits, signal.SIGTERM)
-        print("waits", os.waitstatus_to_exitcode(os.waitpid(waits, 0)[1]))
+    try:
+        async with swim.member("tests", "alice", key=None, bind="127.0.0.1:0") as alice:
+            alice.serve("abs", abs)
+            child = os.fork()
+            if not child:
+                sys.exit(3)
+            print(os.waitstatus_to_exitcode(os.waitpid(child, 0)[1]), await alice.ask("abs", -1, timeout=100))
+    except SystemExit as exit:
+        # Since 3.14, a child that returns to its parent's event loop hangs in asyncio, also without a member.
+        if sys.version_info >= (3, 14):
+            os._exit(exit.code)
+        raise
 
 asyncio.run(main())
 """)
-    assert told == f"exits 3\nwaits -{int(signal.SIGTERM)}\n"
+    assert told == "3 1\n"
+
+
+def test_a_coroutine_forks_processes_that_exit_are_terminated_or_start_a_member(run_python):
+    told = run_python("""
+import asyncio, multiprocessing, swim, sys, time
+from concurrent.futures import ProcessPoolExecutor
+
+options = {"key": None, "bind": "127.0.0.1:0", "preset": "local"}
+processes = multiprocessing.get_context("fork")
+
+def sleep(started):
+    started.set()
+    time.sleep(100)
+
+async def call(address):
+    async with swim.member("tests", "bob", join=address, **options) as bob:
+        return await bob.ask("abs", -1, keep_trying=True, timeout=100)
+
+def work(address):
+    return asyncio.run(call(address))
+
+async def main():
+    async with swim.member("tests", "alice", **options) as alice:
+        alice.serve("abs", abs)
+        started = processes.Event()
+        exits, waits = processes.Process(target=sys.exit, args=[3]), processes.Process(target=sleep, args=[started])
+        exits.start()
+        waits.start()
+        started.wait()
+        waits.terminate()
+        exits.join()
+        waits.join()
+        with ProcessPoolExecutor(1, processes) as pool:
+            print(exits.exitcode, waits.exitcode, await asyncio.wrap_future(pool.submit(work, alice.address)))
+
+asyncio.run(main())
+""")
+    assert told == f"3 -{int(signal.SIGTERM)} 1\n"
 
 
 def test_a_forked_child_holds_no_socket_of_a_member(run_python):
