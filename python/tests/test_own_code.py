@@ -193,6 +193,15 @@ class Checked(pydantic.BaseModel):
         return self
 
 
+def test_bytes_with_the_text_of_a_secret_do_not_pass_for_the_revealed_secret():
+    class Login(pydantic.BaseModel):
+        salt: bytes
+        password: pydantic.SecretStr
+
+    with pytest.raises(ValueError, match=r"value\.password would be masked"):
+        swim.Topic("t", Login, checked=False).encode(Login(salt=b"a", password="a"))
+
+
 @pytest.mark.skipif(not hasattr(pydantic, "Secret"), reason="needs pydantic 2.7")
 def test_a_secret_with_its_own_mask_is_refused():
     class Salary(pydantic.Secret[int]):

@@ -71,10 +71,11 @@ def _place(path: str) -> str:
 
 def _is_revealed(value: Any, secret: Any, written: list[str]) -> bool:
     """Return whether a serializer has written a secret, so that a mask in the same value is not its own."""
-    parts = [part for part, _ in _parts(value, _fields_and_items) if isinstance(part, (str, *_secret_classes()))]
-    # Other parts may have the same text.
-    same = [part for part in parts if (part if isinstance(part, str) else _revealed(part)) == _revealed(secret)]
-    return written.count(_revealed(secret)) >= max(len(same), 1)
+    parts = [part for part, _ in _parts(value, _fields_and_items)]
+    # Other parts may have the same text. pydantic writes bytes as text, too.
+    texts = [_text(part) for part in parts if isinstance(part, str | bytes)]
+    texts += [_revealed(part) for part in parts if isinstance(part, _secret_classes())]
+    return written.count(_revealed(secret)) >= max(texts.count(_revealed(secret)), 1)
 
 
 def find_number(value: Any) -> str | None:
