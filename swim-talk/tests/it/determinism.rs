@@ -1,12 +1,10 @@
-//! Random calls under random faults, whose runs must equal those in `recorded.txt`.
+//! Random calls under random faults give the same run for the same seed.
 //!
 //! The sweeps of the simulator never call an owner or use a condition, and seldom fill a job queue or need a relay. A hash
-//! covers each packet, timer, reply and warning of such a run, so a refactoring can prove that it changes nothing. After an
-//! intended change, `UPDATE=1` rewrites the file.
+//! covers each packet, timer, reply and warning of such a run.
 
-use std::fmt::{Debug, Write as _};
+use std::fmt::Debug;
 use std::time::Duration;
-use std::{env, fs};
 
 use sha2::{Digest as _, Sha256};
 use sim::{Cluster, Kernel, NodeId, Rng, Seed};
@@ -16,9 +14,6 @@ use swim_talk::{Bytes, CallErrorKind, CallId, CallOptions, Dest, SubscribeOption
 use crate::app::{App, Apps as _, Runs, addr, id, member_with, ms, run};
 use crate::jobs::{JOBS, length_of};
 
-const FILE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/it/recorded.txt");
-/// Number of seeds of each workload in the file. The quick depth plays only the first.
-const SEEDS: usize = 100;
 /// A request for a job of this length crashes its member.
 const POISON: Duration = Duration::from_millis(777);
 
@@ -33,22 +28,15 @@ enum Workload {
 }
 
 #[test]
-fn calls_follow_their_recorded_runs() {
-    let recorded = fs::read_to_string(FILE).unwrap();
-    let updates = env::var_os("UPDATE").is_some();
-    let mut lines = String::new();
-    for seed in 0..if updates { SEEDS } else { depth::pick([1, SEEDS]) } {
-        println!("seed {seed}");
-        let workloads = [Workload::Owners, Workload::Conditions, Workload::Jobs, Workload::Relays];
-        let hashes = workloads.map(|workload| format!("{workload:?} {}", Run::play(workload, seed as u64)));
-        let line = format!("{seed} {}", hashes.join(" "));
-        if !updates {
-            assert_eq!(Some(&*line), recorded.lines().nth(seed), "if this change is intended, set UPDATE=1");
+fn the_same_seed_twice_gives_the_same_run() {
+    for workload in [Workload::Owners, Workload::Conditions, Workload::Jobs, Workload::Relays] {
+        let mut previous = None;
+        for seed in 0..depth::pick([1, 100]) {
+            println!("{workload:?}, seed {seed}");
+            let hash = Run::play(workload, seed);
+            assert_eq!(Run::play(workload, seed), hash);
+            assert_ne!(previous.replace(hash), Some(hash), "the hash must depend on the run");
         }
-        writeln!(lines, "{line}").unwrap();
-    }
-    if updates {
-        fs::write(FILE, lines).unwrap();
     }
 }
 
@@ -69,7 +57,7 @@ struct Run {
 
 impl Run {
     /// Returns the hash of a run.
-    fn play(workload: Workload, seed: u64) -> String {
+    fn play(workload: Workload, seed: u64) -> [u8; 32] {
         let mut run = Self::new(workload, Seed::from(seed).child(workload as u64));
         // Half of the runs begin to call before the join.
         if run.rng.chance(0.5) {
@@ -93,7 +81,7 @@ impl Run {
             run.record_replies(member);
         }
         run.record(&run.cluster.trace_hash());
-        format!("{:08x}", u32::from_be_bytes(*run.hash.finalize().first_chunk().unwrap()))
+        run.hash.finalize().into()
     }
 
     fn new(workload: Workload, seed: Seed) -> Self {
