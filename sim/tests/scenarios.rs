@@ -1,10 +1,16 @@
-//! Plays every scenario, and compares the output with the file. `UPDATE=1` rewrites the files instead.
+//! Plays the scenarios of three directories.
+//!
+//! | directory | a scenario passes if |
+//! |---|---|
+//! | `scenarios` | no law is violated, and the output is that in the file; `UPDATE=1` rewrites the files instead |
+//! | `tests/fixed` | no law is violated; each is a run that once failed |
+//! | `tests/known` | it fails as its line `# Fails with: TEXT` says; each shows an entry of docs/known-issues.md |
 
 use std::path::{Path, PathBuf};
 use std::{env, fs};
 
 use libtest_mimic::{Arguments, Completion, Failed, Trial};
-use sim::scenario::Scenario;
+use sim::scenario::{Outcome, Scenario};
 
 /// Seed of the output in the files.
 const SEED: u64 = 1;
@@ -32,20 +38,21 @@ fn main() {
     let mut arguments = Arguments::from_args();
     arguments.test_threads =
         arguments.test_threads.or_else(|| Some(std::thread::available_parallelism().ok()?.get()));
-    libtest_mimic::run(&arguments, trials()).exit();
+    let trials =
+        [trials("scenarios", play), trials("tests/fixed", play_fixed), trials("tests/known", play_known)];
+    libtest_mimic::run(&arguments, trials.into_iter().flatten().collect()).exit();
 }
 
-fn trials() -> Vec<Trial> {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("scenarios");
-    let files = fs::read_dir(&folder).expect("the folder of the scenarios");
+fn trials(folder: &str, play: fn(&str, &Path) -> Result<Completion, Failed>) -> Vec<Trial> {
+    let files = fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join(folder)).expect(folder);
     let mut files: Vec<PathBuf> = files.map(|file| file.expect("a readable folder").path()).collect();
     files.sort();
+    let trial = |file: PathBuf| {
+        let name = file.file_stem().expect("a file has a name").to_string_lossy().into_owned();
+        Trial::ignorable_test(name.clone(), move || play(&name, &file))
+            .with_kind(folder.trim_prefix("tests/"))
+    };
     files.into_iter().map(trial).collect()
-}
-
-fn trial(file: PathBuf) -> Trial {
-    let name = file.file_stem().expect("a file has a name").to_string_lossy().into_owned();
-    Trial::ignorable_test(name.clone(), move || play(&name, &file))
 }
 
 fn play(name: &str, file: &Path) -> Result<Completion, Failed> {
@@ -72,6 +79,39 @@ fn play(name: &str, file: &Path) -> Result<Completion, Failed> {
         );
     }
     Ok(Completion::Completed)
+}
+
+fn play_fixed(name: &str, file: &Path) -> Result<Completion, Failed> {
+    let scenario = Scenario::parse(name, &fs::read_to_string(file)?, None)?;
+    if depth::is_quick() {
+        return Ok(Completion::ignored_with(depth::NEEDS_FULL));
+    }
+    match run(&scenario).explanation {
+        None => Ok(Completion::Completed),
+        Some(failure) => Err(format!("run it with: sim run sim/tests/fixed/{name}.txt\n{failure}").into()),
+    }
+}
+
+fn play_known(name: &str, file: &Path) -> Result<Completion, Failed> {
+    let text = fs::read_to_string(file)?;
+    let scenario = Scenario::parse(name, &text, None)?;
+    let expected = text.lines().find_map(|line| line.strip_prefix("# Fails with: "));
+    let expected = expected.ok_or("missing a line `# Fails with: TEXT`")?;
+    if depth::is_quick() {
+        return Ok(Completion::ignored_with(depth::NEEDS_FULL));
+    }
+    match run(&scenario).violation.map(|violation| violation.to_string()) {
+        Some(failure) if failure.contains(expected) => Ok(Completion::Completed),
+        Some(failure) => Err(format!("expected a failure with `{expected}`, but: {failure}").into()),
+        None => Err("it no longer fails. If the issue is fixed, move the file to sim/tests/fixed, and remove its entry from \
+                     docs/known-issues.md. Otherwise replace it by a run that still shows the issue"
+            .into()),
+    }
+}
+
+/// Runs a scenario like `sim run FILE`.
+fn run(scenario: &Scenario) -> Outcome {
+    scenario.run(scenario.seed().unwrap_or(SEED), Vec::new(), Vec::new(), &mut |_| {})
 }
 
 fn first_difference(expected: &str, found: &str) -> String {

@@ -107,9 +107,3 @@ fn the_laws_see_the_input_that_ends_the_last_job_of_a_leaving_member() {
     let text = "cluster 2\nat 0 ms leave n0 with a job of 1 s\nat 0 ms bounce n1 down 0 ms\nexpect recovery";
     run(1, text, Vec::new());
 }
-
-/// n2 restarts, and the thief then repeats its response to a request that is still pending at n1.
-#[depth::large_test]
-fn a_recorded_response_of_a_member_that_has_restarted_changes_nothing() {
-    run(61_280_375, &sim::internal::thefts::text(61_280_375), Vec::new());
-}
