@@ -27,7 +27,6 @@ mod demo;
 mod departures;
 mod discovery;
 mod dns;
-mod earlier;
 mod endpoint;
 mod files;
 #[doc(hidden)]

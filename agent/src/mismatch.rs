@@ -1,7 +1,6 @@
 //! Explains why a node cannot communicate with the peer that it tries to join: from the counters of dropped input, and
 //! by asking whether the peer is an agent of Serf.
 
-use std::borrow::Cow;
 use std::io::{self, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
@@ -9,15 +8,11 @@ use std::time::Duration;
 use swim_core::{Addr, DropReason, Stats};
 
 use crate::adapter::Handle;
-use crate::config::quote;
-use crate::earlier::written_as;
 
 /// Reason why a node and a peer cannot communicate.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Mismatch {
     Cluster,
-    /// The name of the peer's cluster, which differs only in surrounding quotes or spaces.
-    Written(String),
     Key,
     /// This node has a key, the peer has none.
     OtherIsPlain,
@@ -51,26 +46,21 @@ const CAUSES: [(DropReason, Mismatch); 8] = [
 pub(crate) struct Counters([u64; CAUSES.len()]);
 
 impl Counters {
-    /// Returns the most frequent cause since the previous call. `cluster` is the name of this node's cluster.
-    pub(crate) fn new_cause(&mut self, stats: &Stats, cluster: &str) -> Option<Mismatch> {
+    /// Returns the most frequent cause since the previous call.
+    pub(crate) fn new_cause(&mut self, stats: &Stats) -> Option<Mismatch> {
         let now = CAUSES.map(|(reason, _)| stats.dropped(reason));
         let before = std::mem::replace(&mut self.0, now);
         let grown = now.iter().zip(before).map(|(now, before)| now.saturating_sub(before));
         let (most, (_, mismatch)) = grown.zip(CAUSES).max_by_key(|(grown, _)| *grown)?;
-        let written = || written_as(cluster, stats.foreign_cluster?).map(Mismatch::Written);
-        match mismatch {
-            _ if most == 0 => None,
-            Mismatch::Cluster => written().or(Some(Mismatch::Cluster)),
-            other => Some(other),
-        }
+        (most > 0).then_some(mismatch)
     }
 }
 
 impl Mismatch {
     /// Name in JSON.
-    pub(crate) const fn as_str(&self) -> &'static str {
+    pub(crate) const fn as_str(self) -> &'static str {
         match self {
-            Self::Cluster | Self::Written(_) => "other_cluster",
+            Self::Cluster => "other_cluster",
             Self::Key => "other_key",
             Self::OtherIsPlain => "other_is_plain",
             Self::ThisIsPlain => "this_is_plain",
@@ -83,16 +73,8 @@ impl Mismatch {
     }
 
     /// Describes the problem of the peer, and a remedy.
-    pub(crate) fn in_words(&self) -> Cow<'static, str> {
-        let words = match self {
-            Self::Written(name) => {
-                let setting = format!("cluster = {}", quote(name));
-                return format!(
-                    "the name of its cluster differs only in surrounding quotes or spaces, which release 0.1.0 kept; to \
-                     join it, write {setting} in the settings file, and remove SWIM_CLUSTER and --cluster"
-                )
-                .into();
-            }
+    pub(crate) const fn in_words(self) -> &'static str {
+        match self {
             Self::Cluster => "it belongs to another cluster; give both nodes the same --cluster",
             Self::Key => "it has another key; give both nodes the same key file",
             Self::OtherIsPlain => "it has no key, but this node has one; give it the same key file",
@@ -106,8 +88,7 @@ impl Mismatch {
             }
             Self::NoRoute => "this host has no route to it; check the address and the network of this host",
             Self::Serf => "an agent of Serf or Consul listens there; use the address of a swim node",
-        };
-        words.into()
+        }
     }
 }
 
@@ -156,19 +137,7 @@ mod tests {
     use std::net::TcpListener;
     use std::thread;
 
-    use swim_core::ClusterId;
-
     use super::*;
-
-    #[test]
-    fn a_cluster_name_is_recognised_with_other_quotes_and_spaces() {
-        let found = |own: &str, other: &str| written_as(own, ClusterId::from_name(other));
-        for other in ["\"orders\"", "'orders'", " orders", "orders ", "orders\r", "\"orders\"\r"] {
-            assert_eq!(found("orders", other).as_deref(), Some(other));
-            assert_eq!(found(other, "orders").as_deref(), Some("orders"));
-        }
-        assert_eq!([found("orders", "orders"), found("orders", "order")], [None, None]);
-    }
 
     /// Returns the bytes that a listener with this greeting receives, and whether the probe identifies an agent.
     fn probe(greeting: &'static [u8], answer: &'static [u8]) -> (Vec<u8>, bool) {

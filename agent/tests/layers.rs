@@ -13,7 +13,7 @@ const LAYERS: &[&[&str]] = &[
     &["departures", "json"],
     &["problem", "trouble"],
     &["files", "tasks"],
-    &["credentials", "earlier", "rpc", "tags"],
+    &["credentials", "rpc", "tags"],
     &["overrides", "signals"],
     &["config"],
     &["mismatch"],

@@ -33,7 +33,7 @@ pub(crate) use local_service::{Check, LocalService};
 pub(crate) use rule::{Rule, STATE_CHANGE};
 pub(crate) use settings::{Change, Setting, Settings};
 pub(crate) use table::{all_settings, suggest_setting};
-pub(crate) use value::{quote, refusal, word};
+pub(crate) use value::{refusal, word};
 
 #[derive(Args)]
 pub(crate) struct ConfigArgs {

@@ -103,14 +103,14 @@ async fn join_seeds(handle: &Handle, seeds: Vec<Addr>) -> Vec<Result<(), String>
                 continue;
             }
             Some(Err(JoinFailure::Unreachable)) if !has_route(seed) => {
-                Mismatch::NoRoute.in_words().into_owned()
+                Mismatch::NoRoute.in_words().to_owned()
             }
             Some(Err(reason)) if !matches!(reason, JoinFailure::Refused | JoinFailure::TimedOut) => {
                 join_failure(reason)
             }
             outcome => {
                 if is_serf_agent(handle, seed).await {
-                    Mismatch::Serf.in_words().into_owned()
+                    Mismatch::Serf.in_words().to_owned()
                 } else if let Some(Err(reason)) = outcome {
                     join_failure(reason)
                 } else {

@@ -186,7 +186,7 @@ impl<'a> Session<'a> {
                 self.troubles.record(TroubleKind::Identity, "");
             }
             let why =
-                mismatch.as_ref().map_or_else(|| text::join_failure(*reason).into(), Mismatch::in_words);
+                mismatch.map_or_else(|| text::join_failure(*reason), |mismatch| mismatch.in_words().into());
             self.troubles.record(TroubleKind::Alone, &format!("{seed}: {why}"));
         }
         let confirmations = self.handle.with_node(Node::leave_confirmations);
@@ -194,8 +194,8 @@ impl<'a> Session<'a> {
             let fields = json::with(json::fact(fact), "members", json!(self.members.roster.len()));
             match fact {
                 Fact::JoinFailed { .. } => {
-                    let fields = json::with(fields, "cause", json!(mismatch.as_ref().map(Mismatch::as_str)));
-                    json::with(fields, "text", json!(mismatch.as_ref().map(Mismatch::in_words)))
+                    let fields = json::with(fields, "cause", json!(mismatch.map(Mismatch::as_str)));
+                    json::with(fields, "text", json!(mismatch.map(Mismatch::in_words)))
                 }
                 Fact::Lagged { .. } => json::with(fields, "roster", json::roster(&self.members.roster)),
                 Fact::HasLeft => json::with(fields, "confirmations", json!(confirmations)),
@@ -204,7 +204,7 @@ impl<'a> Session<'a> {
         };
         let line = match fact {
             Fact::JoinFailed { seed, retry_in, .. } => {
-                let line = mismatch.as_ref().map(|mismatch| {
+                let line = mismatch.map(|mismatch| {
                     let text = text::join_failed(seed, mismatch.in_words(), *retry_in);
                     Line::new(Label::bad("join failed"), "", text)
                 });
@@ -226,14 +226,13 @@ impl<'a> Session<'a> {
     /// Finds out why a join failed, as far as counters or another protocol at that address reveal it.
     fn find_mismatch(&mut self, fact: &Fact) -> Option<Mismatch> {
         let Fact::JoinFailed { seed, reason, .. } = fact else { return None };
-        let mut counted =
-            || self.handle.with_node(|node| self.counters.new_cause(node.stats(), &self.settings.cluster));
+        let mut counted = || self.handle.with_node(|node| self.counters.new_cause(node.stats()));
         let serf = || block_on(is_serf_agent(&self.handle, seed)).then_some(Mismatch::Serf);
         match reason {
             // If several seeds respond at once, all responses are counted before the first failure is reported.
             JoinFailure::BadAnswer => {
                 self.mismatch = counted().or_else(|| self.mismatch.take());
-                self.mismatch.clone()
+                self.mismatch
             }
             // A member does not respond to a node whose identity it does not trust.
             JoinFailure::Refused => counted().filter(|found| *found == Mismatch::Operator).or_else(serf),

@@ -26,7 +26,6 @@ use crate::config::{Settings, check, identify, keyring, missing, unreachable};
 use crate::credentials::random;
 use crate::discovery::{Backoff, LookupFailure, Target, print_lookup_failures, seeds};
 use crate::dns;
-use crate::earlier::rename_snapshot;
 use crate::endpoint::{Endpoint, Host, is_unix, listen, selector_of};
 use crate::files::{make_folder, record_error};
 use crate::json::{self, seconds};
@@ -138,19 +137,17 @@ fn create_node(
     let wanted = tags.start(settings.tags());
     if let Some(state) = state {
         let restored = state.restore(|saved| {
-            let saved =
-                rename_snapshot(saved, &initial.local, &settings.cluster).unwrap_or_else(|| saved.into());
             let mut local = initial.local.clone();
             // The members in the state stand in for seeds.
             if settings.advertise.is_none()
                 && settings.peers.is_empty()
                 && settings.discover.is_empty()
                 && let Some(bound) = bound.as_ip().filter(|bound| bound.ip().is_unspecified())
-                && let Some(ip) = address_from_state(&SystemRoutes, bound, &saved)
+                && let Some(ip) = address_from_state(&SystemRoutes, bound, saved)
             {
                 local.addr = SocketAddr::new(ip, bound.port()).into();
             }
-            let attempt = InitialState { snapshot: Some(saved), local, ..initial.clone() };
+            let attempt = InitialState { snapshot: Some(saved.into()), local, ..initial.clone() };
             Ok((attempt.node().map_err(|error| error.to_string())?, attempt))
         })?;
         (node, initial) = restored.unwrap_or((node, initial));
