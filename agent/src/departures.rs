@@ -70,7 +70,6 @@ impl Inherited {
         })
     }
 
-    /// Release 0.5.0 sends neither a verdict nor registers.
     fn from_json(fields: &Value) -> Option<Self> {
         let verdict = match (fields["exited"] == true, fields["confirmed"] == true) {
             (true, _) => Verdict::Exited,
@@ -85,11 +84,9 @@ impl Inherited {
             age: Duration::try_from_secs_f64(fields["age"].as_f64()?).ok()?,
             verdict,
         };
-        let registers = fields["registers"].as_object().into_iter().flatten();
-        let mut registers: BTreeMap<_, _> =
+        let registers = fields["registers"].as_object()?.iter();
+        let registers =
             registers.filter_map(|(key, value)| Some((key.clone(), value.as_str()?.to_owned()))).collect();
-        registers.extend(failure.zone.clone().map(|zone| (ZONE.into(), zone)));
-        registers.extend(failure.maintenance.as_ref().map(|it| (MAINTENANCE.into(), it.to_string())));
         Some(Self { failure, registers })
     }
 }
@@ -214,8 +211,7 @@ impl Departures {
         exported.into()
     }
 
-    /// Adds the failures that a peer has [exported](Self::export). Releases up to 0.4.0 respond with their view, which is
-    /// not a list.
+    /// Adds the failures that a peer has [exported](Self::export).
     pub(crate) fn inherit(&self, exported: &Value, now: Instant) {
         let mut bytes_left = REGISTER_BYTES_MAX;
         let mut all = self.inherited.lock();

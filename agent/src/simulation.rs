@@ -257,7 +257,7 @@ fn crashes_and_cuts_raise_an_alarm_accuse_no_healthy_host_and_end_with_their_rep
         });
         hosts.run(DETECTION - FIRST_PROBES, check);
         for (host, troubles) in &hosts.troubles {
-            // Handlers and alerts of releases 0.2.0 and 0.3.0 rely on a trouble for each dead member.
+            // Handlers of `trouble:failed` rely on a trouble for each dead member.
             let dead =
                 hosts.node(*host).expect("it runs").departed().filter(|member| member.state() == State::Dead);
             let dead: BTreeSet<_> = dead.map(|member| member.name().as_str()).collect();

@@ -71,9 +71,13 @@ fn send(args: &Args, ban: &Ban) -> Result<(), Problem> {
     // Before the ban, because it may end this node.
     let members = members::list(&mut node, &MembersFiltered::default())?;
     let stats = node.stats().map_err(failed)?;
-    // A node of an earlier release has no channels.
-    let channels = state::written_by(&args.client, name).unwrap_or_default();
+    let channels = state::written_by(&args.client, name);
     let was_known = node.ban(&ban.to_string()).map_err(failed)?;
+    // Only now, because a failure to list them must not prevent the ban.
+    let channels = channels.unwrap_or_else(|problem| {
+        warn(&format!("cannot list the state channels that {member} has written: {problem}"));
+        Vec::new()
+    });
     if let Some(Skew::Ahead(by)) = skew(ban.at(), clock::now()) {
         warn(&format!(
             "the ban is dated {}, {} in the future, because the operator's clock is ahead. {member} can only return with an \

@@ -9,7 +9,7 @@ use super::{ClientArgs, Connection, failed};
 use crate::problem::{Problem, warn};
 use crate::text::{printable, printable_bytes};
 
-/// Beginning of the refusal by agents that do not know an internal query: those of Serf and of earlier releases.
+/// Beginning of the refusal by agents of Serf, which know no internal query.
 const UNSUPPORTED: &str = "Queries cannot contain";
 
 /// Sends a query, and returns its number. `action` is named if the node does not support it.
@@ -19,9 +19,9 @@ pub(super) fn start_query(node: &mut Connection, query: Query, action: &str) -> 
 
 pub(super) fn refusal_of_query(error: Error, action: &str) -> Problem {
     match error {
-        Error::Refused(refusal) if refusal.text.starts_with(UNSUPPORTED) => Problem::failed(format!(
-            "this node cannot {action}: it is an agent of Serf, or an earlier release of swim"
-        )),
+        Error::Refused(refusal) if refusal.text.starts_with(UNSUPPORTED) => {
+            Problem::failed(format!("this node cannot {action}: it is an agent of Serf"))
+        }
         error => failed(error),
     }
 }

@@ -193,12 +193,9 @@ pub(super) fn monitor(args: &MonitorArgs) -> Result<(), Problem> {
     if !args.events.is_empty() || !has_choice {
         let events: Vec<_> = args.events.iter().map(|event| event.trim()).collect();
         let events = if events.is_empty() { "*".into() } else { events.join(",") };
-        // Earlier releases and agents of Serf refuse the newer events.
-        let more: &[&str] = match &*events {
-            "*" => &[",member-banned,missed,passive", ",member-banned,missed", ",missed"],
-            _ => &[",missed,passive", ",missed"],
-        };
-        if !more.iter().any(|more| node.stream(&format!("{events}{more}")).is_ok()) {
+        let more = if events == "*" { "member-banned,missed,passive" } else { "missed,passive" };
+        // Agents of Serf refuse these events.
+        if node.stream(&format!("{events},{more}")).is_err() {
             node.stream(&events).map_err(failed)?;
         }
     }

@@ -95,7 +95,7 @@ pub(super) fn run(args: &Args) -> Result<(), Problem> {
     }
 }
 
-/// Whether the node no longer waits for a seed. Earlier releases and agents of Serf do not report that, and count as joined.
+/// Whether the node no longer waits for a seed. Agents of Serf do not report that, and count as joined.
 fn has_joined(node: &mut Connection) -> Result<bool, Problem> {
     let stats = node.stats().map_err(failed)?;
     let contact = stats.get("swim").and_then(|swim| swim.get(CONTACT));

@@ -38,7 +38,7 @@ pub(crate) fn all(node: &Node, departures: &Departures, now: Instant) -> Vec<Mem
         listed.without_topics = status == Status::Alive && reserved == usize::from(member.is_lossy());
         listed.identity = match node.keyring().is_banned(member.name().id()) {
             true => Some("banned".into()),
-            // In release 0.1.0, users could set this register to any text.
+            // An application can set this register to any text.
             false if !member.has_identity() => None,
             false => member.register(IDENTITY).map(|identity| String::from_utf8_lossy(identity).into()),
         };

@@ -53,14 +53,14 @@ pub(crate) struct View {
     pub(crate) operator: Option<String>,
     /// Hash of the members that it considers alive, independent of their order.
     pub(crate) alive: u64,
-    /// Its date in milliseconds since 1970. Early releases do not send it.
+    /// Its date in milliseconds since 1970.
     pub(crate) time: Option<u64>,
     pub(crate) troubles: Vec<RemoteTrouble>,
     /// State of its lock voter, while holders cannot count on it.
     pub(crate) voter: Option<RemoteVoter>,
     /// Names of all lock voters in its settings.
     pub(crate) voters: Vec<String>,
-    /// The lease in its settings, in milliseconds, if it has voters. Release 0.6 does not send it.
+    /// The lease in its settings, in milliseconds, if it has voters.
     pub(crate) lease: Option<u64>,
 }
 
@@ -158,13 +158,12 @@ impl View {
                 cause: optional(3),
             })
         };
-        let advisories = view["advisories"].as_array().into_iter().flatten();
         Some(Self {
             key: text(&view["key"]),
             operator: text(&view["operator"]),
             alive: view["alive"].as_u64()?,
             time: view["time"].as_u64(),
-            troubles: view["troubles"].as_array()?.iter().chain(advisories).filter_map(trouble).collect(),
+            troubles: view["troubles"].as_array()?.iter().filter_map(trouble).collect(),
             voter: text(&view["voter"]).map(RemoteVoter::read),
             voters: view["voters"].as_array().into_iter().flatten().filter_map(text).collect(),
             lease: view["lease"].as_u64(),
@@ -174,19 +173,16 @@ impl View {
     pub(crate) fn to_json(&self) -> String {
         let mut bytes_left = TROUBLES_MAX;
         let mut troubles = Vec::new();
-        // They have their own field, because `swim check` of earlier releases fails for any trouble that it does not know.
-        let mut advisories = Vec::new();
         for trouble in &self.troubles {
             let RemoteTrouble { kind, member, what, cause } = trouble;
             let fields = json!([kind, member, what, cause]);
             if let Some(left) = bytes_left.checked_sub(fields.to_string().len()) {
                 bytes_left = left;
-                let list = if trouble.is_advisory() { &mut advisories } else { &mut troubles };
-                list.push(fields);
+                troubles.push(fields);
             }
         }
         let Self { key, operator, alive, time, voter, voters, lease, .. } = self;
-        let mut view = json!({
+        let view = json!({
             "key": key,
             "operator": operator,
             "alive": alive,
@@ -196,9 +192,6 @@ impl View {
             "voters": voters,
             "lease": lease,
         });
-        if !advisories.is_empty() {
-            view["advisories"] = advisories.into();
-        }
         view.to_string()
     }
 }
@@ -458,16 +451,7 @@ mod tests {
     }
 
     #[test]
-    fn an_advisory_trouble_is_not_among_those_that_earlier_releases_read() {
-        let view =
-            View { troubles: vec![Trouble::new(TroubleKind::Flapping, "db-1").into()], ..View::default() };
-        let json = view.to_json();
-        assert!(json.contains(r#""troubles":[]"#), "{json}");
-        assert_eq!(View::read(&[&[1], json.as_bytes()].concat()), Some(view));
-    }
-
-    #[test]
-    fn the_words_that_released_voters_send_are_understood() {
+    fn the_state_of_a_voter_is_read_from_its_words() {
         let read = RemoteVoter::read("has no saved counter and waits for the other voters".into());
         assert_eq!(read, RemoteVoter::Known(VoterState::Recovering));
         assert_eq!(RemoteVoter::read("is resting".into()).to_string(), "is resting");

@@ -235,7 +235,7 @@ impl Site {
             "Events that wait for a running handler",
             self.handlers.backlog(),
         );
-        // Not an outcome of `swim_handler_runs_total`, for which released alert rules would fire.
+        // Not an outcome of `swim_handler_runs_total`, because alert rules take those for failures.
         metrics.one(
             "swim_handler_events_replaced_total",
             MetricKind::Counter,

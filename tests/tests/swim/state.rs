@@ -123,7 +123,7 @@ fn registers_come_from_the_settings_and_not_from_the_state() {
     assert!(!seen.iter().any(|event| event["key"] == "zone"), "{seen:?}");
 }
 
-/// After a downgrade, releases up to 0.3.0 would keep publishing it.
+/// The next start may run another version.
 #[test]
 fn a_state_does_not_have_the_version_of_the_program() {
     let scratch = Scratch::new();

@@ -134,12 +134,12 @@ fn presences(cluster: &ClusterView) -> Vec<Finding> {
             }
             Presence::JustJoined => Finding::fault(name, Kind::Missing, "has joined during the check".into()),
             Presence::Unasked if voters.contains(name.as_str()) => {
-                let text = "this lock voter has just started, or runs without locks: do not stop another voter yet";
+                let text =
+                    "this lock voter has just started, or runs without locks: do not stop another voter yet";
                 Finding::fault(name, Kind::Voter, text.into())
             }
             Presence::Unasked | Presence::CannotRespond => {
-                let text = "cannot respond: it runs a release before 0.2.0, or is an application that embeds the \
-                            library";
+                let text = "cannot respond: it is an application that embeds the library";
                 Finding::note(name, Kind::TooOld, text.into())
             }
             Presence::Banned => {
@@ -150,7 +150,8 @@ fn presences(cluster: &ClusterView) -> Vec<Finding> {
                 let since = member.since.map_or_else(String::new, |since| {
                     format!(" {} ago", humantime::format_duration(Duration::from_secs(since)))
                 });
-                let agreed = if cluster.known_views().count() > 1 { ", confirmed by all members" } else { "" };
+                let agreed =
+                    if cluster.known_views().count() > 1 { ", confirmed by all members" } else { "" };
                 let cause = if cluster.has_exited(name) { format!("; {EXITED}") } else { String::new() };
                 let text = format!("failed{since}{agreed}; last seen at {}{cause}", member.socket_addr());
                 Finding::fault(name, Kind::Trouble(TroubleKind::Failed), text)
