@@ -504,9 +504,12 @@ fn a_failure_on_one_side_of_a_split_is_named() {
 
 #[test]
 fn the_metrics_of_a_cut_off_node_name_the_missing_hosts() {
-    let failed = |series: &Series| -> Vec<String> {
-        let failed = series.troubles.iter().filter(|trouble| trouble.kind == TroubleKind::Failed);
-        failed.map(|trouble| format!("{} {}", trouble.member, trouble.is_symptom)).collect()
+    let exported = |series: &Series| -> Vec<String> {
+        series
+            .troubles
+            .iter()
+            .map(|trouble| format!("{} {}", trouble.kind.as_str(), trouble.member))
+            .collect()
     };
     let mut hosts = Hosts::new(1, 4);
     (2..4).for_each(|host| hosts.end(host, false));
@@ -514,14 +517,13 @@ fn the_metrics_of_a_cut_off_node_name_the_missing_hosts() {
     let mut series = hosts.series(0);
     series.missing.sort();
     assert_eq!(series.missing, ["n2", "n3"]);
-    assert_eq!(failed(&series), ["n2 true", "n3 true"]);
+    assert_eq!(exported(&series), ["cut-off n0"]);
 
-    // The alert rules of 0.4.0 would raise an alarm for each member of a larger side.
     let mut hosts = Hosts::new(1, 3);
     hosts.split(&[0]);
     hosts.run(DETECTION, |_, _| {});
     let series = hosts.series(0);
-    assert_eq!((series.missing.len(), failed(&series)), (2, vec!["n0 true".into()]));
+    assert_eq!((series.missing.len(), exported(&series)), (2, vec!["cut-off n0".into()]));
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Selects the troubles that become metrics, so that the alert rules of all releases work.
+//! Selects the troubles that become metrics.
 
 use crate::trouble::evidence::Reach;
 use crate::trouble::{Evidence, Observation, TROUBLES_MAX, Trouble, TroubleKind, diagnose};
@@ -13,20 +13,13 @@ pub(crate) struct Series {
 impl Series {
     pub(crate) fn new(evidence: &Evidence, seen: &Observation<'_>) -> Self {
         let mut troubles = diagnose(evidence, seen);
-        let cut_off = troubles.iter().find(|trouble| trouble.kind == TroubleKind::CutOff);
-        let (Some(cut_off), Reach::Few { reached }) = (cut_off, evidence.connectivity.reach) else {
+        let is_cut_off = troubles.iter().any(|trouble| trouble.kind == TroubleKind::CutOff);
+        if !is_cut_off || !matches!(evidence.connectivity.reach, Reach::Few { .. }) {
             return Self { troubles, missing: Vec::new() };
-        };
-        let missing = seen.unconfirmed().take(TROUBLES_MAX).map(|failure| failure.name.to_string()).collect();
-        // The rules of 0.3.0 and before know no `cut-off`, and need a `failed` series for an alarm. Those of 0.4.0 know no
-        // symptoms, and raise an alarm for each such member unless it is cut off. After an even split the members of both
-        // sides are, so they can be named. A smaller side can only name itself.
-        let is_even_split = 2 * (reached + 1) == seen.node.members().len() + seen.unconfirmed().count();
-        if !is_even_split {
-            let own = Trouble { is_symptom: true, ..Trouble::new(TroubleKind::Failed, &*cut_off.member) };
-            troubles.retain(|trouble| !trouble.is_symptom);
-            troubles.push(own);
         }
+        let missing = seen.unconfirmed().take(TROUBLES_MAX).map(|failure| failure.name.to_string()).collect();
+        // One isolated node would otherwise export a failure of every healthy member.
+        troubles.retain(|trouble| !trouble.is_symptom);
         Self { troubles, missing }
     }
 }

@@ -278,8 +278,14 @@ fn a_node_whose_two_peers_are_silent_is_cut_off() {
     assert!(eventually(|| ["bob", "carol"].iter().all(|name| read(&failed).contains(name))));
     assert!(eventually(|| read(&all).contains(r#""trouble":"cut-off""#)));
     alice.wait_for("trouble", |line| line["kind"] == "cut-off");
-    let (addr, series) = (site(&mut alice), r#"kind="failed",member="alice",symptom="true"} 1"#);
-    assert!(get(addr, "/metrics").1.contains(series));
+    let addr = site(&mut alice);
+    let metrics = get(addr, "/metrics").1;
+    for series in
+        [r#"kind="cut-off",member="alice"} 1"#, r#"swim_member_missing{cluster="swim",member="bob"} 1"#]
+    {
+        assert!(metrics.contains(series), "{metrics}");
+    }
+    assert!(!metrics.contains(r#"kind="failed""#), "{metrics}");
     let shown = object(addr, "/state")["troubles"].take();
     assert_eq!(shown.as_array().map(Vec::len), Some(1), "{shown}");
     assert_eq!(shown[0]["cause"], "0 of 2 other members respond (missing: bob, carol)");
