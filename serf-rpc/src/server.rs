@@ -321,37 +321,18 @@ const READ_ONLY_QUERIES: [&str; 8] = [
     "_serf_lock_list",
 ];
 
-/// Permissions of a client. In the order `Read`, `Events`, `Send`, `All`, each includes the previous ones.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// Permissions of a client. Each includes the previous ones.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
 pub enum Right {
     /// Read members, key-values, state channels, counters, events, the log, and the names of keys.
     Read,
+    /// All of [`Read`](Self::Read), and send events and queries, and answer queries.
+    Events,
     /// All of [`Events`](Self::Events), and take locks and write state channels.
     Send,
     /// Change the cluster, its keys and the agent.
     All,
-    /// All of [`Read`](Self::Read), and send events and queries, and answer queries.
-    Events,
-}
-
-/// A larger right includes the smaller ones. That is not the order of the variants, whose numbers are released.
-impl Ord for Right {
-    fn cmp(&self, other: &Self) -> std::cmp::Ordering {
-        let rank = |right: &Self| match right {
-            Self::Read => 0,
-            Self::Events => 1,
-            Self::Send => 2,
-            Self::All => 3,
-        };
-        rank(self).cmp(&rank(other))
-    }
-}
-
-impl PartialOrd for Right {
-    fn partial_cmp(&self, other: &Self) -> Option<std::cmp::Ordering> {
-        Some(self.cmp(other))
-    }
 }
 
 /// A secret with which a client authenticates, and the permissions that it grants.
