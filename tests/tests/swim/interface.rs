@@ -14,7 +14,7 @@ use crate::scratch::Scratch;
 
 const FILE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/interface.txt");
 const HEAD: &str = "\
-The public interface of `swim`. A release keeps all of it, and may add to it.
+A snapshot of the interface of `swim`, so that changes are noticed. Only what the manual shows is promised.
 UPDATE=1 cargo test --workspace --test swim interface
 ";
 /// Objects whose keys are data.
