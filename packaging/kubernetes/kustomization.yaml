@@ -5,11 +5,6 @@
 #   swim keygen --suite aes-256-gcm packaging/kubernetes/cluster.key
 #   kubectl apply -k packaging/kubernetes
 #
-# Over the manifests of 0.2.0 and earlier, which had no volumes, the last command is forbidden. Once, before it, and while
-# the nodes go on running:
-#
-#   kubectl delete statefulset swim --cascade=orphan
-#
 # Do not simply replace cluster.key: new pods could not talk to the old ones. docs/guides/keys.md has the three rollouts.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
