@@ -2,6 +2,8 @@
 
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
+use crate::time::{format_date, format_duration};
+
 /// End of the year 9999, in milliseconds since 1970.
 const LAST_DATE: u64 = 253_402_300_799_000;
 
@@ -72,20 +74,14 @@ impl Skew {
         // The clocks are read one after the other, so the seconds of a large difference only distract.
         let seconds = by.as_secs();
         let rounded = if seconds < 3_600 { seconds } else { (seconds + 30) / 60 * 60 };
-        format!("{} {word}", humantime::format_duration(Duration::from_secs(rounded)))
+        format!("{} {word}", format_duration(Duration::from_secs(rounded)))
     }
-}
-
-/// Formats a date in UTC like the log of Serf: `2006/01/02 15:04:05`.
-pub(crate) fn show_log_date(date: SystemTime) -> String {
-    let date = humantime::format_rfc3339_seconds(date).to_string();
-    date.trim_end_matches('Z').replace('-', "/").replace('T', " ")
 }
 
 /// Formats a date in milliseconds since 1970. Later dates than the year 9999 are clamped.
 pub(crate) fn show_date(milliseconds: u64) -> String {
     let time = UNIX_EPOCH + Duration::from_millis(milliseconds.min(LAST_DATE));
-    humantime::format_rfc3339_seconds(time).to_string()
+    format_date(time)
 }
 
 #[allow(clippy::disallowed_methods, reason = "this is the program's clock")]

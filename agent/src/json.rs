@@ -8,6 +8,7 @@ use swim_core::{Entry, Fact, JoinFailure, Name, Peer, Roster, State, Stats};
 
 use crate::registers::is_tag;
 use crate::text::{escape_controls, hexadecimal};
+use crate::time::format_date_millis;
 
 /// Fields in the order of the output.
 pub(crate) type Object = Map<String, Value>;
@@ -27,7 +28,7 @@ pub(crate) fn text(value: &Value) -> String {
 
 /// Returns the fields `t`, in seconds since the program started, and `time`, in UTC.
 pub(crate) fn stamp(date: SystemTime, time: Duration) -> Object {
-    object(json!({"t": seconds(time), "time": humantime::format_rfc3339_millis(date).to_string()}))
+    object(json!({"t": seconds(time), "time": format_date_millis(date)}))
 }
 
 /// Returns the fields of a fact. `event` is its kind.

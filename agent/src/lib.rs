@@ -56,6 +56,7 @@ mod system;
 mod tags;
 mod tasks;
 mod text;
+mod time;
 mod trouble;
 
 use std::process::ExitCode;

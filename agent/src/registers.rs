@@ -21,6 +21,7 @@ use swim_driver::internal::copy_snapshot;
 
 use crate::clock::today;
 use crate::text::printable;
+use crate::time::{format_date, parse_date};
 
 /// Register with the version of the program.
 pub(crate) const VERSION: &str = "swim/version";
@@ -107,7 +108,9 @@ impl Maintenance {
     /// Parses the value of a register. Returns `None` if it does not begin with a time.
     pub(crate) fn read(value: &str) -> Option<Self> {
         let (until, reason) = value.split_once(' ').unwrap_or((value, ""));
-        Some(Self { until: humantime::parse_rfc3339(until).ok()?, reason: reason.into() })
+        // Members must agree on whether a tag is a maintenance, so its time has to be marked as UTC.
+        let (until, _) = parse_date(until).filter(|_| until.ends_with('Z') || until.ends_with("+00:00"))?;
+        Some(Self { until, reason: reason.into() })
     }
 
     /// Parses the value of a register. Returns `None` if the maintenance has ended.
@@ -127,7 +130,7 @@ impl Maintenance {
 
     /// End in UTC: `2026-12-21T10:55:00Z`.
     pub(crate) fn end(&self) -> String {
-        humantime::format_rfc3339_seconds(self.until).to_string()
+        format_date(self.until)
     }
 }
 

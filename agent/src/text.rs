@@ -6,6 +6,8 @@ use std::time::{Duration, SystemTime};
 use anstyle::{AnsiColor, Style};
 use swim_core::{Addr, Fact, JoinFailure, Name, Peer, Stats};
 
+use crate::time::format_date;
+
 /// A line of output in columns: label, subject, detail.
 pub(crate) struct Line {
     kind: Label,
@@ -140,7 +142,7 @@ impl Line {
 
     /// Returns the columns, after the date in UTC and the time since the start.
     pub(crate) fn with_time(&self, date: SystemTime, time: Duration) -> String {
-        let date = humantime::format_rfc3339_seconds(date);
+        let date = format_date(date);
         let time = format!("+{:.3}s", time.as_secs_f64());
         format!("{date} {time:>10}  {}", self.in_columns())
     }

@@ -5,6 +5,7 @@ mod layers;
 
 /// A module may use those in the lines above its own, but not those in the same line.
 const LAYERS: &[&[&str]] = &[
+    &["time"],
     &["text"],
     &["losses"],
     &["clock", "sync", "system"],

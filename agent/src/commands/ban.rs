@@ -14,6 +14,7 @@ use crate::credentials::{Signer, parse_name, read_ban};
 use crate::files::write_new;
 use crate::problem::{Problem, warn};
 use crate::text::{abbreviate, printable};
+use crate::time::format_duration;
 
 pub(super) const EXAMPLES: &str = "\
 Examples:
@@ -83,7 +84,7 @@ fn send(args: &Args, ban: &Ban) -> Result<(), Problem> {
             "the ban is dated {}, {} in the future, because the operator's clock is ahead. {member} can only return with an \
              identity that is signed after that time. Correct the clock, and wait until then",
             show_date(ban.at()),
-            humantime::format_duration(Duration::from_secs(by.as_secs()))
+            format_duration(Duration::from_secs(by.as_secs()))
         ));
     }
     if stats.get("swim").and_then(|swim| swim.get(KEEPS_STATE)).is_some_and(|keeps| keeps == "false") {

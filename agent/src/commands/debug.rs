@@ -10,6 +10,7 @@ use crate::clock::today;
 use crate::control::TEXTS;
 use crate::problem::Problem;
 use crate::text::one_line;
+use crate::time::format_date;
 
 pub(super) const EXAMPLES: &str = "\
 Examples:
@@ -45,7 +46,7 @@ pub(super) fn run(client: &ClientArgs) -> Result<(), Problem> {
     let version = env!("CARGO_PKG_VERSION");
     let text = || {
         // This is the operating system of the client. The node may run on another one.
-        let head = format!("swim {version} on {OS} {ARCH}, {}", humantime::format_rfc3339_seconds(today()));
+        let head = format!("swim {version} on {OS} {ARCH}, {}", format_date(today()));
         let parts = parts.iter().map(|(name, text)| match text {
             Ok(text) => format!("\n--- {name}\n{text}"),
             Err(why) => format!("\n--- {name}: missing: {why}"),

@@ -13,6 +13,7 @@ use crate::control::View;
 use crate::problem::{Problem, warn};
 use crate::registers::{MAINTENANCE, Maintenance, maintenance_of};
 use crate::text::printable;
+use crate::time::parse_duration;
 
 pub(super) const EXAMPLES: &str = "\
 Examples:
@@ -49,7 +50,7 @@ enum MaintenanceTime {
 fn parse_time(text: &str) -> Result<MaintenanceTime, String> {
     match &*text.trim().to_lowercase() {
         "off" => Ok(MaintenanceTime::Off),
-        time => humantime::parse_duration(time)
+        time => parse_duration(time)
             .map(MaintenanceTime::For)
             .map_err(|_| "expected a time such as 30min, 2h or 1day, or off".into()),
     }
@@ -60,7 +61,7 @@ pub(super) fn run(args: &Args) -> Result<(), Problem> {
     match args.time {
         None => list(args),
         Some(MaintenanceTime::For(time)) => {
-            if let Some(word) = args.reason.first().filter(|word| humantime::parse_duration(word).is_ok()) {
+            if let Some(word) = args.reason.first().filter(|word| parse_duration(word).is_ok()) {
                 warn(&format!(
                     "{} is part of the reason; write the time as one word, such as 1h30m",
                     printable(word)

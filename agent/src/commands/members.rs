@@ -17,6 +17,7 @@ use crate::json::seconds;
 use crate::problem::{Problem, warn};
 use crate::registers::{MAINTENANCE, Maintenance, SERVICE_PREFIX, ServiceStatus, VERSION, channel_of};
 use crate::text::{count, printable};
+use crate::time::format_duration;
 
 pub(super) const EXAMPLES: &str = "\
 Examples:
@@ -156,9 +157,8 @@ pub(super) fn text(members: &[Member]) -> String {
         let tags = member.tags.iter().filter(|(key, _)| *key != ZONE || zone(member).is_none());
         let tags = tags.map(|(key, value)| format!("{}={}", printable(key), printable(value)));
         let (name, addr) = (printable(&member.name), member.socket_addr().to_string());
-        let since = member.since.map_or_else(String::new, |since| {
-            humantime::format_duration(Duration::from_secs(since)).to_string()
-        });
+        let since =
+            member.since.map_or_else(String::new, |since| format_duration(Duration::from_secs(since)));
         let version = member.version.as_deref().map_or_else(String::new, printable);
         let mut row =
             vec![name, addr, status_word(member).into(), since, tags.collect::<Vec<_>>().join(","), version];

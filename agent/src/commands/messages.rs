@@ -10,12 +10,13 @@ use serf_rpc::{MembersFiltered, Query, Record};
 
 use super::members::{self, pair};
 use super::{ClientArgs, exit_on_output_closed, failed, is_serf};
-use crate::clock::{show_log_date, today};
+use crate::clock::today;
 use crate::control::members::object;
 use crate::json;
 use crate::problem::{Problem, warn};
 use crate::reports::messages::EVENT_MAX;
 use crate::text::{self, one_line, printable};
+use crate::time::{format_date, format_log_date, parse_date, parse_duration};
 
 pub(super) const EVENT_EXAMPLES: &str = "\
 Examples:
@@ -107,7 +108,7 @@ pub(crate) struct QueryArgs {
     #[arg(long, value_name = "KEY=VALUE", value_parser = pair)]
     tag: Vec<(String, String)>,
     /// How long to wait for responses
-    #[arg(long, value_name = "TIME", default_value = "2s", value_parser = humantime::parse_duration)]
+    #[arg(long, value_name = "TIME", default_value = "2s", value_parser = parse_duration)]
     timeout: Duration,
     #[command(flatten)]
     client: ClientArgs,
@@ -209,13 +210,13 @@ pub(super) fn monitor(args: &MonitorArgs) -> Result<(), Problem> {
         let line = || match &record {
             // It begins with a time.
             Record::Log(line) => one_line(line),
-            record => format!("{} {}", show_log_date(now), record_text(record)),
+            record => format!("{} {}", format_log_date(now), record_text(record)),
         };
         args.client.print(line, || {
             let mut object = record_object(&record);
             // The first lines of the log are older.
             let logged_at = if let Record::Log(line) = &record { time_of(line) } else { None };
-            let received_at = || humantime::format_rfc3339_seconds(now).to_string();
+            let received_at = || format_date(now);
             object["at"] = json!(logged_at.map_or_else(received_at, |time| time + zone));
             object
         })?;
@@ -225,7 +226,7 @@ pub(super) fn monitor(args: &MonitorArgs) -> Result<(), Problem> {
 /// Returns the time at the beginning of a log line, `2006/01/02 15:04:05`, as `2006-01-02T15:04:05`.
 fn time_of(line: &str) -> Option<String> {
     let time = line.trim_start().get(..19)?.replace('/', "-").replace(' ', "T");
-    humantime::parse_rfc3339_weak(&time).ok()?;
+    parse_date(&time)?;
     Some(time)
 }
 

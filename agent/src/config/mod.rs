@@ -23,6 +23,7 @@ use crate::config::load::Origin;
 use crate::config::settings::{Preset, Section};
 use crate::problem::{Problem, StandardOutput};
 use crate::sync::Mutex;
+use crate::time::format_duration;
 
 pub(crate) use check::{
     check, check_files, check_own, check_peers, check_rpc, describe, identify, keyring, mode, unreachable,
@@ -225,7 +226,7 @@ fn range(setting: &Setting) -> String {
             match settings.protocol.validate() {
                 Err(ConfigError::Below { min: bound, .. } | ConfigError::Above { max: bound, .. }) => {
                     Some(match bound {
-                        Bound::Time(time) => humantime::format_duration(time).to_string(),
+                        Bound::Time(time) => format_duration(time),
                         Bound::Count(count) => count.to_string(),
                     })
                 }

@@ -18,6 +18,7 @@ use crate::endpoint::{DNS_PORT, HTTP_PORT, PORT, parse_peer, parse_selectable, p
 use crate::problem::warn;
 use crate::registers::{INVALID_ZONE, SERVICE_PREFIX};
 use crate::rpc;
+use crate::time::format_date;
 
 pub(crate) fn all_settings() -> impl Iterator<Item = &'static Setting> + Clone {
     SETTINGS.iter().chain(PROTOCOL)
@@ -350,7 +351,7 @@ const SETTINGS: &[Setting] = &[
         range: "a time in UTC, at most 30 days away; required unless plain_frames is refuse",
         change: Change::Reload,
         set: |settings, values| moment(one(values)).map(|time| settings.plain_until = Some(time)),
-        show: |settings| settings.plain_until.map(|time| quote(humantime::format_rfc3339_seconds(time))),
+        show: |settings| settings.plain_until.map(|time| quote(format_date(time))),
         ..COMMON
     },
     Setting {

@@ -19,6 +19,7 @@ use crate::files::unquoted;
 use crate::problem::warn;
 use crate::registers::{self, Registers, SERVICE_PREFIX, VERSION, channel_of, check_zone};
 use crate::text::printable;
+use crate::time::{format_duration, parse_date, parse_duration};
 
 /// Splits text from the command line or the environment into values. `name` is the key of the setting or an earlier
 /// name, and `origin` the option or variable, for warnings.
@@ -210,19 +211,21 @@ pub(crate) fn has_variable(text: &str) -> bool {
 
 /// Parses a duration with a unit.
 pub(crate) fn time(text: &str) -> Result<Duration, String> {
-    humantime::parse_duration(text)
+    parse_duration(text)
         .map_err(|_| refusal(text, "expected a duration with a unit, such as 500ms, 2s or 1h 30m"))
 }
 
 /// Parses a date and time in UTC.
 pub(crate) fn moment(text: &str) -> Result<SystemTime, String> {
-    let time = humantime::parse_rfc3339_weak(text)
-        .map_err(|_| refusal(text, "expected a time in UTC, such as 2030-01-31T12:00:00Z"))?;
-    // The parser skips an offset that follows a fraction of a second.
-    if text.contains('+') && !text.ends_with("+00:00") {
-        warn(&refusal(text, "the offset is ignored; write the time in UTC"));
+    match parse_date(text) {
+        Some((time, false)) => Ok(time),
+        // Existing settings may have this spelling, so it stays valid.
+        Some((time, true)) if text.contains('.') && text.contains('+') => {
+            warn(&refusal(text, "the offset is ignored; write the time in UTC"));
+            Ok(time)
+        }
+        _ => Err(refusal(text, "expected a time in UTC, such as 2030-01-31T12:00:00Z")),
     }
-    Ok(time)
 }
 
 /// Parses a whole number. Returns `largest` for one that exceeds its type, so that the error names the range of the
@@ -296,7 +299,7 @@ pub(crate) fn quote_all<T: Display>(texts: impl IntoIterator<Item = T>) -> Optio
 }
 
 pub(crate) fn quote_time(time: Duration) -> String {
-    quote(humantime::format_duration(time))
+    quote(format_duration(time))
 }
 
 #[cfg(test)]

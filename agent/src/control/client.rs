@@ -19,7 +19,7 @@ use swim_talk::ResponseError;
 
 use super::locks::{self, ClientLock};
 use super::{Agent, channels, members, stores};
-use crate::clock::{show_log_date, today};
+use crate::clock::today;
 use crate::credentials::{read_key, without_keys};
 use crate::json;
 use crate::losses::Loss;
@@ -30,6 +30,7 @@ use crate::serf_events::SerfEvent;
 use crate::sync::{Hub, Mutex, Received};
 use crate::tasks::{self, timeout};
 use crate::text::{self, Label, Line, printable};
+use crate::time::format_log_date;
 
 /// Maximum number of queued records. While the queue is full, the streams that feed it wait.
 const RECORDS_MAX: usize = 64;
@@ -388,7 +389,7 @@ fn log_records(feed: &Feed, least: LogLevel) -> impl Stream<Item = Record> + use
 
 /// Returns the prefix of a log line in the format of Serf: `2006/01/02 15:04:05 [INFO]`.
 pub(super) fn stamp(line: &LogLine) -> String {
-    format!("{} [{}]", show_log_date(line.at), line.level.as_str())
+    format!("{} [{}]", format_log_date(line.at), line.level.as_str())
 }
 
 /// A query that a client has sent.

@@ -37,6 +37,7 @@ use crate::reports::output::Output;
 use crate::reports::{Feed, node_metrics};
 use crate::tasks::{self, timeout, within};
 use crate::text::{Label, Line, escape_controls, hexadecimal, printable};
+use crate::time::parse_duration;
 use crate::trouble::{Trouble, TroubleKind, Troubles};
 
 const PAGE: &str = include_str!("page.html");
@@ -320,7 +321,7 @@ impl MembersQuery {
                 }
                 "version" => version = Some(value.into()),
                 "wait" => {
-                    let parsed = humantime::parse_duration(&value);
+                    let parsed = parse_duration(&value);
                     let parsed =
                         parsed.map_err(|error| format!("wait: {error}; expected a time like wait=60s"))?;
                     timeout = parsed.min(TIMEOUT_MAX);

@@ -24,6 +24,7 @@ use crate::serf_events::{Audience, SerfEvent};
 use crate::sync::Hub;
 use crate::tasks;
 use crate::text::{self, Label, Line, printable};
+use crate::time::format_duration;
 use crate::trouble::{TROUBLE, TROUBLES_MAX, Trouble, TroubleKind, Troubles};
 
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -99,7 +100,7 @@ pub(super) async fn warn_of_missing_members(handle: Handle, keep_silent: Option<
                 "earlier members do not respond ({}). This node may be cut off, so it keeps their instances of services \
                  for {}; if one will not return, run `swim force-leave NAME --prune`",
                 text::abbreviate(names.into_iter()),
-                humantime::format_duration(keep_silent.map_or(tombstone, |time| time.min(tombstone)))
+                format_duration(keep_silent.map_or(tombstone, |time| time.min(tombstone)))
             )
         })
     });

@@ -3,8 +3,9 @@
 use std::cell::RefCell;
 use std::fs;
 use std::path::PathBuf;
-use std::time::{Duration, SystemTime};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use jiff::Timestamp;
 use serde_json::Value;
 
 use crate::identities::Operator;
@@ -65,9 +66,13 @@ fn find_library() -> Option<PathBuf> {
         .find(|path| path.exists())
 }
 
+fn parse_date(text: &str) -> SystemTime {
+    UNIX_EPOCH + text.parse::<Timestamp>().expect("a time").as_duration().unsigned_abs()
+}
+
 /// Difference between the time of an event and now, in seconds.
 fn seconds_off(event: &Value) -> u64 {
-    let time = humantime::parse_rfc3339(event["time"].as_str().expect("a time")).expect("a time");
+    let time = parse_date(event["time"].as_str().expect("a time"));
     let now = now();
     now.duration_since(time).unwrap_or_else(|ahead| ahead.duration()).as_secs()
 }
@@ -90,7 +95,7 @@ fn a_corrected_clock_takes_effect_at_once() {
     alice.output("maintenance 1h");
     let listed = alice.command("maintenance --json").json();
     let until = listed["maintenance"][0]["until"].as_str().expect("it is in maintenance").to_owned();
-    let until = humantime::parse_rfc3339(&until).expect("a time");
+    let until = parse_date(&until);
     assert!(until.duration_since(now()).is_ok_and(|left| left <= Duration::from_secs(3_600)));
 }
 
@@ -113,7 +118,8 @@ fn a_host_with_a_wrong_clock_is_reported_with_the_difference() {
 fn a_board_that_starts_in_1970_joins_a_cluster_that_gets_its_first_key() {
     let machine = Machine::new("1970-01-02 00:00:00");
     let key = machine.scratch.key("key");
-    let until = humantime::format_rfc3339_seconds(now() + Duration::from_secs(86_400));
+    let until =
+        Timestamp::UNIX_EPOCH + now().duration_since(UNIX_EPOCH).expect("a date") + Duration::from_hours(24);
     let args = format!(
         "run --name alice --bind 127.0.0.1:0 --json {key} --plain-frames accept --plain-until {until}"
     );

@@ -1,6 +1,6 @@
 //! Sources of settings, and their precedence.
 
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::Duration;
 
 use adapter_std::epoch_now;
 
@@ -179,7 +179,7 @@ fn a_node_with_a_key_accepts_plain_frames_for_a_limited_time() {
     let mut alice = Swim::node("alice", "--plain");
     let join = format!("{key} --join {} --plain-frames send --plain-until", alice.addr());
     let next_week = epoch_now().get() / 1_000 + 7 * 86_400;
-    let next_week = humantime::format_rfc3339_seconds(UNIX_EPOCH + Duration::from_secs(next_week));
+    let next_week = jiff::Timestamp::UNIX_EPOCH + Duration::from_secs(next_week);
     let mut bob = Swim::node("bob", &format!("{join} {next_week}"));
     assert_eq!(bob.wait_for("listening", |_| true)["sealed"], false);
     bob.wait_for_member("joined", "alice");

@@ -7,6 +7,7 @@ use super::cluster::{ClusterView, Presence, Voter};
 use crate::clock::skew;
 use crate::control::{RemoteTrouble, View, members};
 use crate::text::{abbreviate, printable};
+use crate::time::format_duration;
 use crate::trouble::{EXITED, Trouble, TroubleKind, is_network_lossy, of_lossy_members};
 
 /// Number of digits that identify a key.
@@ -148,7 +149,7 @@ fn presences(cluster: &ClusterView) -> Vec<Finding> {
             }
             Presence::Failed(member) => {
                 let since = member.since.map_or_else(String::new, |since| {
-                    format!(" {} ago", humantime::format_duration(Duration::from_secs(since)))
+                    format!(" {} ago", format_duration(Duration::from_secs(since)))
                 });
                 let agreed =
                     if cluster.known_views().count() > 1 { ", confirmed by all members" } else { "" };
@@ -241,7 +242,7 @@ fn other_lock_settings(cluster: &ClusterView) -> Vec<Finding> {
     let usual_voters = most_frequent(with_locks().map(|(_, view)| &view.voters));
     let usual_lease = most_frequent(with_locks().filter_map(|(_, view)| view.lease));
     let finding = |(name, view): (&str, &View)| {
-        let time = |millis| humantime::format_duration(Duration::from_millis(millis));
+        let time = |millis| format_duration(Duration::from_millis(millis));
         let cause = match (usual_voters?, view.lease.zip(usual_lease)) {
             (usual, _) if view.voters != *usual => {
                 format!("{} in place of {}", view.voters.join(","), usual.join(","))

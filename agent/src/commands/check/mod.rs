@@ -27,6 +27,7 @@ use super::{ClientArgs, table};
 use crate::clock::{Clock, today};
 use crate::problem::Problem;
 use crate::text::{abbreviate, count, printable};
+use crate::time::parse_duration;
 use crate::trouble::TroubleKind;
 
 pub(super) const EXAMPLES: &str = "\
@@ -46,7 +47,7 @@ pub(crate) struct Args {
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     expect: Option<u32>,
     /// Repeat the check until the cluster is healthy, at most for this time, such as 1m
-    #[arg(long, value_name = "TIME", value_parser = humantime::parse_duration)]
+    #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     wait: Option<Duration>,
     #[command(flatten)]
     client: ClientArgs,

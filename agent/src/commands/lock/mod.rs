@@ -20,6 +20,7 @@ use crate::clock::Clock;
 use crate::control::locks::{LIST, Listed};
 use crate::problem::{Problem, print_json};
 use crate::text::printable;
+use crate::time::parse_duration;
 
 /// What a node without locks cannot do.
 const ACTION: &str = "take or list locks";
@@ -65,7 +66,7 @@ pub(crate) struct Args {
 #[allow(clippy::struct_excessive_bools, reason = "they are flags")]
 struct Options {
     /// Give up after this time, such as 5s; with 0s, take the lock only if it is free. Without it, wait forever
-    #[arg(long, value_name = "TIME", value_parser = humantime::parse_duration)]
+    #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     wait: Option<Duration>,
     /// With --wait: exit with this code instead of 75 if the command is skipped because the lock is held
     #[arg(long, value_name = "CODE", requires = "wait")]
