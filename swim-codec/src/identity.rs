@@ -383,10 +383,9 @@ pub enum InvalidDocument {
 impl FromStr for Document {
     type Err = InvalidDocument;
 
-    /// Parses a document. Ignores comments (lines that start with `#`), and the white space, empty lines and byte order
-    /// mark that editors and shells tend to add.
+    /// Parses a document. Ignores comments (lines that start with `#`), and the white space and empty lines
+    /// that editors and shells tend to add.
     fn from_str(text: &str) -> Result<Self, InvalidDocument> {
-        let text = text.trim_start_matches('\u{feff}');
         let mut lines = text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#'));
         let kind = lines.next().ok_or(InvalidDocument::NoDocument)?;
         let fields = DocumentLines(lines);

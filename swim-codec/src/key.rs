@@ -238,11 +238,9 @@ impl FromStr for Key {
     type Err = InvalidKey;
 
     /// Parses `SUITE:DIGITS`, or `DIGITS` alone for [`Suite::HmacSha256`], with 64 hexadecimal digits. Ignores
-    /// surrounding white space, quotes and a byte order mark, which editors and shells tend to add.
+    /// surrounding white space.
     fn from_str(text: &str) -> Result<Self, InvalidKey> {
-        let text = text.trim_start_matches('\u{feff}').trim();
-        let unquote = |quote| text.strip_prefix(quote)?.strip_suffix(quote);
-        let text = unquote('"').or_else(|| unquote('\'')).unwrap_or(text).trim();
+        let text = text.trim();
         let (suite, digits) = match text.split_once(':') {
             Some((name, digits)) => {
                 let suite = Suite::ALL.into_iter().find(|suite| suite.as_str() == name);
@@ -360,12 +358,12 @@ mod tests {
     }
 
     #[test]
-    fn white_space_and_quotes_around_a_key_are_ignored() {
+    fn white_space_around_a_key_are_ignored() {
         let digits = "0aB9".repeat(16);
         let fingerprint = |text: &str| text.parse::<Key>().map(|key| key.fingerprint());
         let expected = fingerprint(&digits);
         assert!(expected.is_ok());
-        let around = [("", "\r\n"), (" ", "\n\n"), ("\u{feff}", "\t"), ("\"", "\"\n"), ("' ", "'")];
+        let around = [("", "\r\n"), (" ", "\n\n"), ("\t", " ")];
         for (before, after) in around {
             assert_eq!(fingerprint(&format!("{before}{digits}{after}")), expected, "{before:?} {after:?}");
         }

@@ -55,7 +55,7 @@ impl Key {
 impl FromStr for Key {
     type Err = InvalidKey;
 
-    /// Parses the content of a [key file](Self::from_file), for example from an environment variable.
+    /// Parses the text of a [key file](Self::from_file), without a byte order mark, for example from an environment variable.
     fn from_str(text: &str) -> Result<Self, InvalidKey> {
         parse_key(text).map(Self)
     }
@@ -185,7 +185,7 @@ fn read_document<T: FromStr<Err = InvalidDocument>>(path: &Path) -> Result<T, (P
     }
     let fail = |reason| (path.into(), reason);
     let text = read(path, DOCUMENT_FILE_MAX).map_err(|error| fail(DocumentFileError::Unreadable(error)))?;
-    let parsed = str::from_utf8(&text).map_or(Err(InvalidDocument::NoDocument), str::parse);
+    let parsed = decode(&text).map_or(Err(InvalidDocument::NoDocument), |text| text.parse());
     parsed.map_err(|error| fail(DocumentFileError::Invalid(error)))
 }
 

@@ -24,7 +24,7 @@ fn parse_bare(text: &str) -> Result<Key, InvalidKey> {
 /// JSON.
 #[must_use]
 pub fn key_in(text: &str) -> &str {
-    let whole = unquoted(text.trim_start_matches('\u{feff}'));
+    let whole = unquoted(text);
     let listed = whole.strip_prefix('[').and_then(|list| list.strip_suffix(']'));
     if let Some(first) = listed.and_then(|list| list.split('"').nth(1)) {
         return first;
@@ -44,24 +44,13 @@ pub fn short_key_len(text: &str) -> Option<usize> {
     decoded.ok().filter(|len| matches!(len, 16 | 24))
 }
 
-/// Decodes UTF-8, or UTF-16 with a byte order mark, as PowerShell writes it.
+/// Decodes UTF-8, or UTF-16 with a byte order mark, as PowerShell writes it. Removes the mark.
 #[must_use]
 pub fn decode(bytes: &[u8]) -> Option<Zeroizing<String>> {
-    let utf16 = |bytes: &[u8], unit: fn([u8; 2]) -> u16| {
-        let (pairs, []) = bytes.as_chunks::<2>() else { return None };
-        let mut text = Zeroizing::new(String::with_capacity(3 * pairs.len()));
-        for character in char::decode_utf16(pairs.iter().map(|&pair| unit(pair))) {
-            text.push(character.ok()?);
-        }
-        Some(text)
-    };
-    match bytes {
-        [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes),
-        [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes),
-        [0xef, 0xbb, 0xbf, rest @ ..] | rest => {
-            str::from_utf8(rest).ok().map(|text| Zeroizing::new(text.into()))
-        }
-    }
+    // For valid input the library allocates once, so no copy of a secret stays in memory.
+    let (text, _, is_malformed) = encoding_rs::UTF_8.decode(bytes);
+    let text = Zeroizing::new(text.into_owned());
+    (!is_malformed).then_some(text)
 }
 
 /// Opening and closing quotes, with the typographic ones that editors substitute.

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 use std::env;
-use std::ffi::{OsStr, OsString};
+use std::ffi::OsStr;
 use std::fmt;
 use std::path::{Path, PathBuf};
 
@@ -23,7 +23,7 @@ use crate::config::table::{all_settings, find, suggest_setting};
 use crate::config::value::{has_variable, pair, refusal, script, split_values, without_quotes};
 use crate::credentials::looks_like_key;
 use crate::endpoint::{Endpoint, Host, PORT, is_unix};
-use crate::files::{cannot_read, unquoted};
+use crate::files::{cannot_read, decode, unquoted};
 use crate::problem::{Problem, warn};
 
 /// Variable with the path of the settings file.
@@ -323,9 +323,10 @@ fn value_of(variable: &str) -> Result<Option<(Zeroizing<String>, String)>, Probl
 }
 
 fn variable_text(variable: &str) -> Result<Option<Zeroizing<String>>, Problem> {
-    let text = env::var_os(variable).map(OsString::into_string).transpose();
-    text.map(|text| text.map(Zeroizing::new))
-        .map_err(|_| Problem::usage(format!("the value of {variable} is not text in UTF-8")))
+    let Some(value) = env::var_os(variable) else { return Ok(None) };
+    // A secret store passes a file on as it was saved, also with its byte order mark.
+    let text = decode(&Zeroizing::new(value.into_encoded_bytes()));
+    text.map(Some).ok_or_else(|| Problem::usage(format!("the value of {variable} is not text in UTF-8")))
 }
 
 /// Settings from the command line.

@@ -13,6 +13,7 @@ use swim_driver::internal::{LookupError, LookupResult};
 use crate::adapter::Handle;
 use crate::clock::Clock;
 use crate::credentials::without_keys;
+use crate::files::decode;
 use crate::handlers::{CommandOutcome, CommandResult, run_for_output};
 use crate::sync::Mutex;
 use crate::text::{printable, readable};
@@ -137,6 +138,8 @@ fn run(
     clock: Clock,
     runs: &CommandRuns,
 ) -> Result<Vec<SocketAddr>, String> {
+    const NOT_TEXT: &str =
+        "its output is not text in UTF-8; let it print only IP addresses of hosts, or IP:PORT";
     const ENDING: &str = "the node is leaving";
     let _running = runs.0.running.read();
     if runs.has_ended() {
@@ -154,7 +157,7 @@ fn run(
         CommandOutcome::TimedOut => Err(format!("it was killed after {}{error}", readable(timeout))),
         // What it has printed until then may be only a part of the members.
         CommandOutcome::Exited(status) if !status.success() => Err(format!("it failed with {status}{error}")),
-        CommandOutcome::Exited(_) => match parse(&String::from_utf8_lossy(&output), port)? {
+        CommandOutcome::Exited(_) => match parse(&decode(&output).ok_or(NOT_TEXT)?, port)? {
             // The status of a pipeline is that of its last command, so this may be the only sign of an error.
             addrs if addrs.is_empty() => Err(format!("it printed no address{error}")),
             addrs => Ok(addrs),
@@ -166,8 +169,8 @@ fn run(
 /// are not those of members.
 fn parse(output: &str, port: u16) -> Result<Vec<SocketAddr>, String> {
     let mut addrs = BTreeSet::new();
-    // gcloud separates the addresses of one host with semicolons, and PowerShell begins with a byte order mark.
-    for word in output.split(|c: char| c.is_whitespace() || [',', ';', '\u{feff}'].contains(&c)) {
+    // gcloud separates the addresses of one host with semicolons.
+    for word in output.split(|c: char| c.is_whitespace() || [',', ';'].contains(&c)) {
         let word = word.trim_matches(['"', '\'']);
         // The AWS CLI and jq print these for a host without an address.
         if ["", "None", "null"].contains(&word) {
@@ -211,7 +214,7 @@ mod tests {
         fn any_separators_give_the_same_addresses(
             hosts in prop::collection::vec((1..=254_u8, 0..4_u8, "[ \t,]{1,3}|\r?\n|, \r\n| None\t"), 0..20),
         ) {
-            let (mut text, mut expected) = (String::from('\u{feff}'), BTreeSet::new());
+            let (mut text, mut expected) = (String::new(), BTreeSet::new());
             for (host, form, separator) in hosts {
                 let (written, meant) = match form {
                     0 => (format!("10.0.0.{host}"), format!("10.0.0.{host}:7946")),
@@ -256,13 +259,15 @@ mod tests {
             ("echo denied >&2 | cat", long, "it printed no address: denied"),
             ("echo cannot reach 10.0.0.1", long, "it printed 'cannot'; "),
             ("echo 10.0.0.1:0", long, "it printed '10.0.0.1:0'; "),
+            (r"printf '\377'", long, "its output is not text in UTF-8; "),
             ("yes 10.0.0.1", long, "it prints more than 1 MiB; "),
         ] {
             let found =
                 run(command, 7946, timeout, Clock::start(), &CommandRuns::default()).expect_err(command);
             assert!(found.contains(why) && !found.contains('\n'), "{command}: {found}");
         }
-        let noisy = "echo 'WARNING: update 10.0.0.9' >&2; echo 10.0.0.1";
+        // PowerShell begins with a byte order mark.
+        let noisy = "echo 'WARNING: update 10.0.0.9' >&2; echo '\u{feff}10.0.0.1'";
         assert_eq!(
             run(noisy, 7946, long, Clock::start(), &CommandRuns::default()),
             Ok(vec![([10, 0, 0, 1], 7946).into()])

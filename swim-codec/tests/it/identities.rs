@@ -144,7 +144,7 @@ fn documents_are_parsed_as_editors_save_them() {
     let text = identity("db 1", 77).to_text();
     let as_saved = [
         text.to_string(),
-        format!("\u{feff}{}", text.replace('\n', "\r\n")),
+        text.replace('\n', "\r\n"),
         format!("# for db 1\n\n  {}\n", text.replace('\n', "\n\t").replace(" = ", "=")),
         text.to_uppercase()
             .replace("SWIM IDENTITY", "swim identity")
@@ -176,7 +176,7 @@ fn errors_name_the_invalid_field_and_contain_no_secret() {
     assert_eq!(wrong(&operator().to_text()), InvalidDocument::IsOperatorKey);
     assert_eq!(wrong(&ban("db-1", 3).to_string()), InvalidDocument::IsBan);
     assert_eq!(wrong(""), InvalidDocument::NoDocument);
-    assert_eq!(wrong("\u{feff}0123456789abcdef"), InvalidDocument::NoDocument);
+    assert_eq!(wrong("0123456789abcdef"), InvalidDocument::NoDocument);
 
     let document: Document = text.parse().unwrap();
     let (shown, key) = (format!("{document:?}"), format!("{:?}", operator()));

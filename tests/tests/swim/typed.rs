@@ -54,6 +54,8 @@ fn a_key_file_is_read_as_editors_and_secret_stores_save_it() {
         assert_eq!((checked.code(), &*checked.stderr), (Some(0), ""), "{content:?}");
         assert_eq!(shown(&[("SWIM_SECRET_FILE", &key)], &[]).lines, expected, "{content:?}");
     }
+    let variable = |value: &str| shown(&[("SWIM_SECRET", value)], &[]).lines;
+    assert_eq!(variable(&format!("\u{feff}{KEY}\r\n")), variable(KEY));
 }
 
 #[test]
