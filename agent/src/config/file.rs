@@ -19,6 +19,8 @@ use crate::text::printable;
 const FILE_MAX: usize = 1 << 20;
 /// Names of settings that are also usual keys of tags.
 const COMMON_TAGS: [&str; 4] = ["name", "cluster", "zone", "service"];
+/// Text copied from a web page may contain these. They look like ordinary spaces.
+const NO_BREAK_SPACES: [char; 2] = ['\u{a0}', '\u{202f}'];
 
 /// Reads a settings file.
 pub(crate) fn read(file: &Path) -> Result<Layer, Problem> {
@@ -27,14 +29,7 @@ pub(crate) fn read(file: &Path) -> Result<Layer, Problem> {
         let advice = if is_missing { ". Create one with: swim config --example > FILE" } else { "" };
         Problem::usage(format!("{}{advice}", cannot_read("", file, &error)))
     })?;
-    parse(file, &text).or_else(|problem| {
-        // Text copied from a web page may contain no-break spaces, which look like others.
-        let no_break_spaces = ['\u{a0}', '\u{202f}'];
-        match text.contains(no_break_spaces) {
-            true => parse(file, &Zeroizing::new(text.replace(no_break_spaces, " "))),
-            false => Err(problem),
-        }
-    })
+    parse(file, &text)
 }
 
 /// Reads the text of a settings file, or of a file with the value of one setting.
@@ -103,7 +98,7 @@ fn warn_of_settings_among_tags(source: &FileText<'_>, name: &str, tags: &Spanned
 
 /// Suggests a correction for a line that is not TOML. Returns the message of the parser if there is none.
 fn explain(line: &str, message: &str) -> String {
-    let line = line.trim_start();
+    let line = line.trim_ascii_start();
     let name_len = line.find(|c: char| !(c.is_alphanumeric() || "_-".contains(c))).unwrap_or(line.len());
     let (name, rest) = line.split_at(name_len);
     let rest = rest.trim_start();
@@ -114,6 +109,11 @@ fn explain(line: &str, message: &str) -> String {
     );
     if message == "duplicate key" {
         "this setting occurs twice; remove one of them".into()
+    } else if let Some(space) = line.chars().find(|c| NO_BREAK_SPACES.contains(c)) {
+        format!(
+            "this line has a no-break space (U+{:04X}); replace it with an ordinary space",
+            u32::from(space)
+        )
     } else if name.is_empty() {
         message.into()
     } else if rest.starts_with(':') {

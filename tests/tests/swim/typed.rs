@@ -179,12 +179,21 @@ fn a_file_of_settings_is_read_as_editors_and_windows_save_it() {
 }
 
 #[test]
+fn a_no_break_space_in_a_value_is_kept() {
+    let scratch = Scratch::new();
+    let lines = shown(&[], &[&scratch.file("swim.toml", "set = { motd = 'a\u{a0}b' }")]).lines;
+    assert!(lines[0].starts_with("set = { \"motd\" = \"a\u{a0}b\" }"), "{lines:?}");
+}
+
+#[test]
 fn invalid_toml_is_refused_with_a_correction() {
     let scratch = Scratch::new();
     for (text, why) in [
         ("name = n1", "text needs quotes; write name = \"...\""),
         ("bind = 0.0.0.0:7946", "text needs quotes; write bind = \"...\""),
         ("name = “n1”", "typographic quotes are not valid; write name = \"...\""),
+        ("name\u{a0}= 'n1'", "this line has a no-break space (U+00A0); replace it with an ordinary space"),
+        ("\u{202f}name = 'n1'", "this line has a no-break space (U+202F); replace it with an ordinary space"),
         ("name: n1", "write an equals sign instead of the colon: name = ..."),
         (
             "{ \"name\": \"n1\" }",
