@@ -1,7 +1,6 @@
 //! The client's side of a connection: its state without IO, and the blocking client.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
 use std::io::{self, Read, Write};
 use std::net::{TcpStream, ToSocketAddrs};
 
@@ -169,59 +168,27 @@ impl Message {
 }
 
 /// The error of a command.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
     /// The agent cannot be reached, or the connection failed.
-    Io(io::Error),
+    #[error("{}", describe(.0))]
+    Io(#[from] io::Error),
     /// The peer is not a Serf agent; see [`Malformed`].
-    Malformed(Malformed),
+    #[error("{0}")]
+    Malformed(#[from] Malformed),
     /// The agent rejected the request.
-    Refused(Refusal),
+    #[error("{0}")]
+    Refused(#[source] Refusal),
     /// The payload of a record has another format.
-    Payload(InvalidPayload),
+    #[error("{0}")]
+    Payload(#[from] InvalidPayload),
 }
 
-impl From<io::Error> for Error {
-    fn from(error: io::Error) -> Self {
-        Self::Io(error)
-    }
-}
-
-impl From<Malformed> for Error {
-    fn from(error: Malformed) -> Self {
-        Self::Malformed(error)
-    }
-}
-
-impl From<InvalidPayload> for Error {
-    fn from(error: InvalidPayload) -> Self {
-        Self::Payload(error)
-    }
-}
-
-impl fmt::Display for Error {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Io(error) if error.kind() == io::ErrorKind::UnexpectedEof => {
-                f.write_str("the agent closed the connection")
-            }
-            Self::Io(error) => error.fmt(f),
-            Self::Malformed(error) => error.fmt(f),
-            Self::Refused(refusal) => refusal.fmt(f),
-            Self::Payload(error) => error.fmt(f),
-        }
-    }
-}
-
-impl std::error::Error for Error {
-    fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
-        match self {
-            Self::Io(error) => Some(error),
-            Self::Malformed(error) => Some(error),
-            Self::Refused(refusal) => Some(refusal),
-            Self::Payload(error) => Some(error),
-        }
+fn describe(error: &io::Error) -> String {
+    match error.kind() {
+        io::ErrorKind::UnexpectedEof => "the agent closed the connection".into(),
+        _ => error.to_string(),
     }
 }
 

@@ -27,7 +27,8 @@ enum Kind {
 }
 
 /// The error when a filter contains an unknown event type.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("Invalid event filter")]
 #[non_exhaustive]
 pub struct InvalidFilter;
 
@@ -77,14 +78,6 @@ impl FromStr for EventFilter {
     }
 }
 
-impl std::fmt::Display for InvalidFilter {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("Invalid event filter")
-    }
-}
-
-impl std::error::Error for InvalidFilter {}
-
 /// Severity of a log line, least severe first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum LogLevel {
@@ -101,7 +94,8 @@ pub enum LogLevel {
 }
 
 /// The error when a text is not the name of a log level.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("Unknown log level: {0}")]
 #[non_exhaustive]
 pub struct UnknownLevel(String);
 
@@ -128,14 +122,6 @@ impl LogLevel {
         }
     }
 }
-
-impl std::fmt::Display for UnknownLevel {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "Unknown log level: {}", self.0)
-    }
-}
-
-impl std::error::Error for UnknownLevel {}
 
 #[cfg(test)]
 mod tests {

@@ -1,6 +1,5 @@
 //! Records: the messages that follow the reply to a stream, a monitor or a query. Also their payloads.
 
-use std::fmt;
 use std::io::Cursor;
 
 use serde::de::DeserializeOwned;
@@ -274,16 +273,9 @@ impl Record {
 }
 
 /// The error when decoding or encoding a payload. It concerns one record only: the next one can be read as usual.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
 pub struct InvalidPayload(String);
-
-impl fmt::Display for InvalidPayload {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
-    }
-}
-
-impl std::error::Error for InvalidPayload {}
 
 /// Encodes a value as msgpack, for the payload of an event, a query or a response. [`Record::msgpack`] decodes it.
 /// Structs become maps with their field names as keys, for programs in other languages.

@@ -210,7 +210,8 @@ pub struct Coordinate {
 }
 
 /// The error reply of an agent.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{text}")]
 #[non_exhaustive]
 pub struct Refusal {
     /// Message of the agent, for humans.
@@ -218,14 +219,6 @@ pub struct Refusal {
     /// Results by member, if the request was about keys.
     pub keys: Option<KeyReport>,
 }
-
-impl fmt::Display for Refusal {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.text)
-    }
-}
-
-impl std::error::Error for Refusal {}
 
 /// The header of a reply or record.
 #[derive(Debug, Serialize, Deserialize)]

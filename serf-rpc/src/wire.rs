@@ -13,17 +13,10 @@ use serde::{Serialize, Serializer};
 pub(crate) const DEPTH_MAX: usize = 64;
 
 /// The error when the peer sent bytes that are not a message of this protocol, or a message over the maximum length.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("the peer does not speak Serf's RPC protocol")]
 #[non_exhaustive]
 pub struct Malformed;
-
-impl fmt::Display for Malformed {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("the peer does not speak Serf's RPC protocol")
-    }
-}
-
-impl std::error::Error for Malformed {}
 
 /// Appends a value. Structs become maps with their field names as keys.
 pub(crate) fn write<T: Serialize>(value: &T, out: &mut Vec<u8>) {
