@@ -10,7 +10,6 @@ use adapter_std::{InvalidEndpoint, UNIX_NAME_MAX};
 use rustix::io::Errno;
 use smol::Async;
 use swim_driver::internal::{Selector, host_addresses, is_interface};
-use unicode_normalization::UnicodeNormalization;
 
 pub(crate) use adapter_std::{Endpoint, HostPort as Host};
 
@@ -210,13 +209,11 @@ fn check_host(host: &str) -> Result<(), String> {
 
 /// Encodes an internationalised name for DNS: `bücher.example` as `xn--bcher-kva.example`.
 pub(crate) fn to_ascii(name: &str) -> String {
-    let label = |label: &str| match label.is_ascii() {
-        true => label.to_owned(),
-        // macOS writes ü as two characters; DNS needs the composed one.
-        false => punycode::encode(&label.to_lowercase().nfc().collect::<String>())
-            .map_or_else(|()| label.to_owned(), |encoded| format!("xn--{encoded}")),
-    };
-    name.split('.').map(label).collect::<Vec<_>>().join(".")
+    // The library would change the case of an ASCII name, which may end with the name of an interface.
+    if name.is_ascii() {
+        return name.into();
+    }
+    idna::domain_to_ascii(name).unwrap_or_else(|_| name.into())
 }
 
 /// DNS name that lists the members of a cluster.
