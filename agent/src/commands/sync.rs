@@ -14,6 +14,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
+use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, utf8_percent_encode};
 use serde_json::json;
 use serf_rpc::{Member, MembersFiltered, Status};
 use smol::Timer;
@@ -260,24 +261,22 @@ fn remove(file: &Path) -> io::Result<()> {
 
 /// Encodes a name from a member as the name of a file in the same directory.
 fn file_name(text: &str) -> String {
-    let escape = |(at, c): (usize, char)| match c {
-        '/' | '%' | '\0'..='\x1f' | '\x7f' => format!("%{:02X}", u32::from(c)),
-        '.' if at == 0 => "%2E".into(),
-        c => c.into(),
-    };
-    text.char_indices().map(escape).collect()
+    const ESCAPED: &AsciiSet = &CONTROLS.add(b'/').add(b'%');
+    let mut name = String::new();
+    // The library would also escape all characters beyond ASCII, which people could then not read.
+    for piece in text.split_inclusive(|_| true) {
+        match piece {
+            "." if name.is_empty() => name.push_str("%2E"),
+            _ if piece.is_ascii() => name.extend(utf8_percent_encode(piece, ESCAPED)),
+            _ => name.push_str(piece),
+        }
+    }
+    name
 }
 
 /// Reverses [`file_name`].
 fn member_name(file: &str) -> String {
-    let mut parts = file.split('%');
-    let mut name = parts.next().unwrap_or_default().to_owned();
-    for part in parts {
-        let (code, rest) = part.split_at_checked(2).unwrap_or(("", part));
-        name.extend(u8::from_str_radix(code, 16).map(char::from));
-        name.push_str(rest);
-    }
-    name
+    percent_decode_str(file).decode_utf8_lossy().into()
 }
 
 #[cfg(test)]
@@ -287,6 +286,14 @@ mod tests {
     fn member(name: &str, status: Status, tags: &[(&str, &str)]) -> Member {
         let tags = tags.iter().map(|&(key, value)| (key.into(), value.into())).collect();
         Member::new(name, std::net::SocketAddr::from(([127, 0, 0, 1], 1)), status, tags)
+    }
+
+    #[test]
+    fn only_characters_that_a_file_name_cannot_have_are_escaped() {
+        for (member, file) in [("größe 1.a", "größe 1.a"), ("..", "%2E."), ("a/5%\n\x7f", "a%2F5%25%0A%7F")]
+        {
+            assert_eq!([file_name(member), member_name(file)], [file, member]);
+        }
     }
 
     #[test]
