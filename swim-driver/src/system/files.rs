@@ -23,17 +23,18 @@ pub(crate) struct FileLock {
 }
 
 impl FileLock {
-    /// Returns `None` if the file is locked already. Earlier releases take the same lock.
+    /// Returns `None` if the file is locked already.
     #[cfg(unix)]
     pub(crate) fn try_new(file: &Path) -> io::Result<Option<Self>> {
         let file = private().read(true).write(true).create(true).truncate(false).open(file)?;
-        match rustix::fs::flock(&file, rustix::fs::FlockOperation::NonBlockingLockExclusive) {
+        match file.try_lock() {
             Ok(()) => Ok(Some(Self { file, process: crate::process::Process::default() })),
-            Err(rustix::io::Errno::WOULDBLOCK) => Ok(None),
-            Err(error) => Err(error.into()),
+            Err(std::fs::TryLockError::WouldBlock) => Ok(None),
+            Err(std::fs::TryLockError::Error(error)) => Err(error),
         }
     }
 
+    /// `File::try_lock` would keep others from reading the name of the holder, because locks of Windows are mandatory.
     #[cfg(windows)]
     pub(crate) fn try_new(file: &Path) -> io::Result<Option<Self>> {
         use std::os::windows::fs::OpenOptionsExt;
@@ -59,7 +60,7 @@ impl Drop for FileLock {
         // Forked processes share the lock. Closing the file would not release it while they live, and unlocking it in
         // one of them would take it from the parent.
         if !self.process.is_forked() {
-            let _ = rustix::fs::flock(&self.file, rustix::fs::FlockOperation::Unlock);
+            let _ = self.file.unlock();
         }
     }
 }

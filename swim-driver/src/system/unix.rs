@@ -7,12 +7,10 @@ use std::ffi::OsStr;
 use std::fs::{self, File};
 use std::io;
 use std::net::Shutdown;
-use std::os::fd::AsFd;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::{FileTypeExt, MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
-use rustix::fs::{FlockOperation, flock};
 use rustix::io::Errno;
 use rustix::net::{SendFlags, SocketAddrAny, SocketAddrUnix};
 use socket2::{Domain, SockAddr, Socket, Type};
@@ -173,7 +171,7 @@ fn replace_stale(socket: &Socket, path: &Path, addr: &SockAddr) -> io::Result<()
     let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
     let folder = File::open(folder)?;
     // Without the lock, two processes that do this at once could remove each other's new file.
-    flock(folder.as_fd(), FlockOperation::LockExclusive)?;
+    folder.lock()?;
     match fs::symlink_metadata(path) {
         Ok(file) if !file.file_type().is_socket() => return Err(io::ErrorKind::AlreadyExists.into()),
         Ok(_) => {
