@@ -45,7 +45,7 @@ pub(crate) struct Layer(BTreeMap<&'static str, GivenSetting>);
 /// The values of a setting, and where they come from.
 #[derive(Clone)]
 pub(crate) struct GivenSetting {
-    /// Name that the user has written: the key, or an earlier name.
+    /// Name that the user has written: the key, or an alias.
     pub(crate) name: &'static str,
     pub(crate) values: Vec<Zeroizing<String>>,
     pub(crate) origin: Origin,
@@ -261,7 +261,7 @@ fn read_environment(prefix: &str) -> Result<Layer, Problem> {
 
 fn given_variable(setting: &Setting, prefix: &str) -> Result<Option<GivenSetting>, Problem> {
     let mut given: Option<GivenSetting> = None;
-    // An earlier name comes first: a release that only knew this name ignored the other variable.
+    // If both variables are set, the alias wins.
     for name in setting.aliases.iter().copied().chain([setting.key]) {
         let Some((text, variable)) = value_of(&variable(name).replacen(PREFIX, prefix, 1))? else {
             continue;

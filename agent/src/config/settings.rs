@@ -21,7 +21,7 @@ use crate::tags::ConfiguredTags;
 /// The values of all settings, each within its range.
 #[derive(Clone)]
 pub(crate) struct Settings {
-    /// Earlier names that the user has written, by the current name.
+    /// Aliases that the user has written, by the key of their setting.
     pub(crate) aliases: BTreeMap<&'static str, &'static str>,
     pub(crate) name: Option<Name>,
     pub(crate) cluster: String,
@@ -179,7 +179,7 @@ impl Preset {
 pub(crate) struct Setting {
     /// Name in the settings file. The names of the variable and of the option are derived from it.
     pub(crate) key: &'static str,
-    /// Earlier names, which are still accepted.
+    /// Other names that are accepted.
     pub(crate) aliases: &'static [&'static str],
     /// Names in comparable systems. They are not accepted, but the error suggests this setting.
     pub(crate) synonyms: &'static [&'static str],
@@ -274,7 +274,7 @@ impl Setting {
         self.is_option.then(|| self.key.replace('_', "-"))
     }
 
-    /// Returns the key and all earlier names.
+    /// Returns the key and all aliases.
     pub(crate) fn names(&self) -> impl Iterator<Item = &'static str> {
         iter::once(self.key).chain(self.aliases.iter().copied())
     }

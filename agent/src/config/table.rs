@@ -24,7 +24,7 @@ pub(crate) fn all_settings() -> impl Iterator<Item = &'static Setting> + Clone {
     SETTINGS.iter().chain(PROTOCOL)
 }
 
-/// Finds a setting by its key or an earlier name. Hyphens match underscores.
+/// Finds a setting by its key or an alias. Hyphens match underscores.
 pub(crate) fn find(name: &str) -> Option<&'static Setting> {
     let name = name.replace('-', "_");
     all_settings().find(|setting| setting.names().any(|known| known == name))

@@ -21,8 +21,8 @@ use crate::registers::{self, Registers, SERVICE_PREFIX, VERSION, channel_of, che
 use crate::text::printable;
 use crate::time::{format_duration, parse_date, parse_duration};
 
-/// Splits text from the command line or the environment into values. `name` is the key of the setting or an earlier
-/// name, and `origin` the option or variable, for warnings.
+/// Splits text from the command line or the environment into values. `name` is the key of the setting or an alias,
+/// and `origin` the option or variable, for warnings.
 pub(crate) fn split_values(setting: &Setting, name: &str, text: &str, origin: &str) -> Vec<String> {
     // In `"$CLI" list "a b"`, the first and the last quote are no pair.
     let has_inner_quotes = text.trim().starts_with(|quote| unquoted(text).contains(quote));

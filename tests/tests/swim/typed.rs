@@ -78,7 +78,7 @@ fn a_key_where_something_else_belongs_is_refused_and_not_shown() {
 }
 
 #[test]
-fn a_setting_has_one_name_everywhere_and_its_earlier_names_are_read_as_well() {
+fn a_setting_has_one_name_everywhere_and_its_aliases_are_read_as_well() {
     let scratch = Scratch::new();
     let given = |environment: &[(&str, &str)], args: &[&str]| {
         let lines = shown(environment, args).lines;
