@@ -119,8 +119,6 @@ enum Command {
     Streams {
         /// Host that sends, as NAMESPACE=IP
         host: FarHost,
-        /// Further servers to measure: bench/earlier.rs, built with earlier releases
-        servers: Vec<PathBuf>,
         /// Measure the third response and fewer messages, and accept any rate
         #[arg(long)]
         quick: bool,
@@ -149,9 +147,7 @@ pub fn run() -> ExitCode {
         Command::Foca { addr, seed, size } => programs::run_foca(addr, seed, size),
         Command::RoundTrips { short, long } => return exit_code(link::round_trips::compare(&short, &long)),
         Command::Throughput { host, check } => return exit_code(link::throughput::compare(&host, check)),
-        Command::Streams { host, servers, quick } => {
-            return exit_code(link::streams::check(&host, servers, quick));
-        }
+        Command::Streams { host, quick } => return exit_code(link::streams::check(&host, quick)),
         Command::FarMember { name, addr, seeds } => {
             return exit_code(link::run_far_member(&name, addr, &seeds));
         }

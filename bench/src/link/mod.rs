@@ -11,7 +11,6 @@ pub(crate) mod throughput;
 use std::env;
 use std::io::{self, Read as _, Write as _};
 use std::net::{IpAddr, SocketAddr, TcpListener, TcpStream};
-use std::path::Path;
 use std::process::{self, Child, Command, Stdio};
 use std::str::FromStr;
 use std::thread;
@@ -57,18 +56,13 @@ struct FarMembers {
 }
 
 impl FarMembers {
-    fn start(host: &FarHost, names: &[&str]) -> io::Result<Self> {
-        Self::start_with(&env::current_exe()?, host, names)
-    }
-
-    /// Starts them with a program that has the command `far-member`.
     #[allow(clippy::disallowed_methods, reason = "the far members form their cluster in real time")]
-    fn start_with(executable: &Path, host: &FarHost, names: &[&str]) -> io::Result<Self> {
+    fn start(host: &FarHost, names: &[&str]) -> io::Result<Self> {
         let mut far = Self { children: Vec::new(), addrs: Vec::new() };
         for (port, name) in (FIRST_PORT..).zip(names) {
             far.addrs.push(SocketAddr::new(host.ip, port));
             let mut command = Command::new("ip");
-            command.args(["netns", "exec", &host.namespace]).arg(executable);
+            command.args(["netns", "exec", &host.namespace]).arg(env::current_exe()?);
             command.args(["far-member", name]).args(far.addrs.iter().rev().map(ToString::to_string));
             far.children.push(command.stdin(Stdio::piped()).spawn()?);
         }

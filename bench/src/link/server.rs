@@ -1,4 +1,4 @@
-//! The services that `streams` measures. `bench/earlier.rs` has them, too, so they use only the interface of 0.8.0.
+//! The services that `streams` measures.
 
 use std::time::Duration;
 

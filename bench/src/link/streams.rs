@@ -1,7 +1,5 @@
 //! Streamed responses on a long link: the thirtieth fills it, and four at a time displace no message of their server.
 
-use std::env;
-use std::path::PathBuf;
 use std::time::Duration;
 
 use adapter_tokio::talk::{CallOptions, Dest, SubscribeOptions, Talk, TalkConfig, TypedDelivery};
@@ -16,11 +14,11 @@ use crate::figures::{Table, median};
 const RESPONSE_LEN: usize = 16 << 20;
 /// Share of plain TCP that the last response must reach.
 const SHARE_MIN: f64 = 0.8;
-/// Maximum time of all responses from one server.
+/// Maximum time of all responses.
 const RESPONSES_TIMEOUT: Duration = Duration::from_secs(300);
 
-/// Measures today's server and those in `earlier`, and prints the results.
-pub(crate) fn check(host: &FarHost, earlier: Vec<PathBuf>, quick: bool) -> Outcome<()> {
+/// Measures a server on the far host, and prints the results.
+pub(crate) fn check(host: &FarHost, quick: bool) -> Outcome<()> {
     let (runs, responses, messages) = if quick { (1, 3, 15) } else { (3, 30, 50) };
     let mut plain = Vec::new();
     for _ in 0..runs {
@@ -28,27 +26,27 @@ pub(crate) fn check(host: &FarHost, earlier: Vec<PathBuf>, quick: bool) -> Outco
     }
     let plain = median(plain);
 
-    let response = format!("response {responses}, MB/s");
-    let lost = format!("lost of {messages} messages");
-    let mut table = Table::new(&["server", &response, "beside TCP", &lost]);
-    let mut failures = Vec::new();
-    for server in [env::current_exe()?].into_iter().chain(earlier) {
-        let name = server.file_name().unwrap_or_default().display().to_string();
-        eprintln!("{}: streams from {name}", host.namespace);
-        let start = || FarMembers::start_with(&server, host, &[SERVER]);
-        let settings = || (Config::lan(), TalkConfig::default());
-        let rate =
-            start()?.run_near_within(RESPONSES_TIMEOUT, settings(), |near| read_last(near, responses))?;
-        let lost = start()?.run_near(settings(), |near| count_lost(near, messages))?;
-        if !quick && rate < SHARE_MIN * plain {
-            failures.push(format!("{name} is too slow beside TCP"));
-        }
-        if lost > 0 {
-            failures.push(format!("{name} loses messages"));
-        }
-        table.push([name, format!("{:.1}", rate / 1e6), format!("{:.2}", rate / plain), lost.to_string()]);
-    }
+    eprintln!("{}: streams", host.namespace);
+    let start = || FarMembers::start(host, &[SERVER]);
+    let settings = || (Config::lan(), TalkConfig::default());
+    let rate = start()?.run_near_within(RESPONSES_TIMEOUT, settings(), |near| read_last(near, responses))?;
+    let lost = start()?.run_near(settings(), |near| count_lost(near, messages))?;
+
+    let mut table = Table::new(&[
+        &format!("response {responses}, MB/s"),
+        "beside TCP",
+        &format!("lost of {messages} messages"),
+    ]);
+    table.push([format!("{:.1}", rate / 1e6), format!("{:.2}", rate / plain), lost.to_string()]);
     println!("{table}");
+
+    let mut failures = Vec::new();
+    if !quick && rate < SHARE_MIN * plain {
+        failures.push("the last response is too slow beside TCP");
+    }
+    if lost > 0 {
+        failures.push("the server loses messages");
+    }
     if failures.is_empty() { Ok(()) } else { Err(failures.join("; ").into()) }
 }
 
