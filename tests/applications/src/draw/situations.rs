@@ -30,6 +30,8 @@ pub enum Situation {
     LastMessages,
     /// The copies of one message exceed all send queues together.
     FanOut,
+    /// A server leaves and starts again, while a member keeps calling it.
+    Deployment,
 }
 
 impl Situation {
@@ -44,6 +46,7 @@ impl Situation {
             160..180 => Self::Handover,
             180..200 => Self::LastMessages,
             200..202 => Self::FanOut,
+            202..222 => Self::Deployment,
             _ => return None,
         })
     }
@@ -83,6 +86,7 @@ impl Draw {
             Situation::Handover => self.add_handover(&mut plan),
             Situation::LastMessages => self.add_last_messages(&mut plan),
             Situation::FanOut => self.add_fan_out(&mut plan),
+            Situation::Deployment => self.add_deployment(&mut plan),
         }
         plan
     }
@@ -344,5 +348,28 @@ impl Draw {
         let (copies, bytes) = self.pick(&[(5, 15 * MB), (5, 15 * MB), (19, 4 * MB), (69, 3 * MB)]);
         let sender = member("a", vec![Step::Sleep(SETTLED_MS), messages(how, 1, bytes, 0)]);
         plan.members = vec![sender, Member { copies, ..member("c", vec![subscribe]) }];
+    }
+
+    fn add_deployment(&mut self, plan: &mut Plan) {
+        let serve = Serve { inbox: inbox("job/a"), work_ms: self.pick(&[20, 300, 800]), ..Serve::default() };
+        let server = Member {
+            copies: self.sometimes(0.2, &[1]),
+            end: Some(End::Leave),
+            reruns: 1,
+            downtime_ms: self.pick(&[100, 2_000, 3_000]),
+            last_stays: true,
+            ..member("c", vec![Step::Serve(serve), Step::Sleep(SETTLED_MS + 1_100)])
+        };
+        let call = Call {
+            to: self.pick(&[None, Some(To::Owner), Some(To::Named("c".into()))]),
+            topic: "job/a".into(),
+            count: 20,
+            gap_ms: 250,
+            at_once: true,
+            timeout_ms: self.pick(&[0, 30_000]),
+            ..Call::default()
+        };
+        let caller = member("b", vec![Step::Sleep(SETTLED_MS), Step::Call(call)]);
+        plan.members = vec![member("a", vec![]), caller, server];
     }
 }

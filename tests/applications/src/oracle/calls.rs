@@ -25,7 +25,9 @@ pub(super) fn judge(facts: &Facts<'_>, verdict: &mut Verdict) {
         if facts.is_calm_until(calling.deadline() + facts.settle) {
             calling.judge_progress(verdict);
             calling.judge_missing_handler(verdict);
+            calling.judge_wait_for_restart(verdict);
             calling.judge_handlers(verdict);
+            calling.judge_leaving_servers(verdict);
             calling.judge_pace(verdict);
         }
     }
@@ -255,9 +257,66 @@ impl Calling<'_> {
         {
             return;
         }
-        let error =
-            call.replies.iter().find(|it| matches!(it, Reply::Error { kind, .. } if kind == "NoHandler"));
+        let error = self.no_handler_error();
         verdict.demand(Law::Served, error.is_none(), || self.violation(&format!("has got {error:?}")));
+    }
+
+    /// Demands that a call which begins between a server's leave and its restart does not give up before its timeout.
+    fn judge_wait_for_restart(&self, verdict: &mut Verdict) {
+        let (facts, call) = (self.facts, self.call);
+        let Some((end, CallEnd::Returned)) = call.end else { return };
+        // Manual: "Unless you set `wait_for_handler`, a call waits for its whole timeout while any member is leaving or has left
+        // in the last 30 s"
+        let has_default_wait =
+            !call.step.keep_trying && !matches!(call.step.option, Some(CallOption::WaitForHandler(_)));
+        if !has_default_wait || is_many(call.step.to.as_ref()) || facts.ending(call.process) <= end {
+            return;
+        }
+        let is_awaited = |inbox: &&Inbox| {
+            let Some(leave) = facts.leave_of(inbox.process) else { return false };
+            let was_known = self.known(inbox).max(facts.since(call.process)) <= leave.began;
+            // Manual: "calls that start after the rejoin wait only 1 s for `serve`"
+            let mut later_runs = facts.runs_of(facts.name(inbox.process)).filter(|&run| run > inbox.process);
+            let has_restarted = later_runs.any(|run| facts.process(run).started <= call.began);
+            let is_recent = (leave.began..leave.began + 30.0 - facts.settle).contains(&call.began);
+            was_known && inbox.closed.is_none() && is_recent && !has_restarted
+        };
+        if self.services().iter().any(is_awaited) {
+            let has_given_up = self.no_handler_error().is_some() && end + 0.001 < self.deadline();
+            verdict.demand(Law::Awaited, !has_given_up, || {
+                self.violation(&format!("has failed with `NoHandler` at {end:.3} s, before its timeout"))
+            });
+        }
+    }
+
+    fn no_handler_error(&self) -> Option<&Reply> {
+        self.call.replies.iter().find(|it| matches!(it, Reply::Error { kind, .. } if kind == "NoHandler"))
+    }
+
+    /// Demands that a handler finishes if it is due within the first second of its member's leave.
+    fn judge_leaving_servers(&self, verdict: &mut Verdict) {
+        let (facts, call) = (self.facts, self.call);
+        for handler in &self.handlers {
+            let inbox = &facts.history.inboxes[handler.inbox];
+            let Some(leave) = facts.leave_of(inbox.process) else { continue };
+            let due = handler.began + seconds(serve(inbox).work_ms);
+            // Manual: "Its future is dropped when the caller no longer waits."
+            let is_awaited = call.step.drop_ms == 0
+                && due + facts.settle < self.deadline()
+                && facts.stays(call.process)
+                && (call.step.ask_many || !is_many(call.step.to.as_ref()));
+            // Manual: "Running requests get 1 s to finish"
+            let is_running = handler.began < leave.began && leave.began < due;
+            let has_time = due + 0.001 < leave.began + leave.timeout.min(1.0);
+            if is_awaited && is_running && has_time && inbox.closed.is_none() {
+                verdict.demand(Law::Drained, handler.finished.is_some(), || {
+                    self.violation(&format!(
+                        "has lost its handler at the leave of {}",
+                        self.member_of(handler)
+                    ))
+                });
+            }
+        }
     }
 
     fn judge_progress(&self, verdict: &mut Verdict) {

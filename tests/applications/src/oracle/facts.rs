@@ -102,6 +102,11 @@ impl<'a> Facts<'a> {
     pub fn ending(&self, process: usize) -> f64 {
         self.process(process).ending.unwrap_or(f64::INFINITY)
     }
+
+    /// Returns the call of `leave` or `leave_within` with which a process has ended.
+    pub(super) fn leave_of(&self, process: usize) -> Option<&'a Flush> {
+        self.history.flushes.iter().find(|flush| flush.process == process && flush.is_leave)
+    }
 }
 
 /// Membership.
@@ -217,9 +222,7 @@ impl Facts<'_> {
 
     /// Returns whether a process has left after all faults, so that it could reach the others.
     pub(super) fn has_left_after_faults(&self, process: usize) -> bool {
-        let Some(leave) = self.history.flushes.iter().find(|it| it.process == process && it.is_leave) else {
-            return false;
-        };
+        let Some(leave) = self.leave_of(process) else { return false };
         self.plan.faults.iter().all(|fault| match fault.kind {
             Some(FaultKind::Reset) => seconds(fault.at_ms) < leave.began,
             // Datagrams pass it.

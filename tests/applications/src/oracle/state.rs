@@ -10,6 +10,8 @@ use crate::plan::Step;
 const DEPARTED_BYTES: f64 = 60e6;
 /// Less than the default limit of one member's key-values.
 const STORE_BYTES: f64 = 15e6;
+/// Less than the bytes of changes that an owner sends at once. The members fetch larger ones.
+const SENT_BYTES: f64 = 500e3;
 
 pub(super) fn judge(facts: &Facts<'_>, verdict: &mut Verdict) {
     let history = facts.history;
@@ -204,17 +206,28 @@ fn judge_lag(facts: &Facts<'_>, writes: &[usize], reader: usize, since: f64, ver
         return;
     }
     let allowed = 2.0 * facts.settle + facts.transfer_time(history.bytes_sent());
+    // Manual: "A change is sent once to each member."
+    // So it waits for no gossip, but only for a batch of changes, a new connection and its bytes.
+    let allowed_if_sent = 0.05 + 6.0 * facts.round_trip + facts.transfer_time(history.bytes_sent());
+    let is_sent_directly = history.bytes_sent() < SENT_BYTES && !facts.has_forwarders();
     // Manual: "A slow reader of `watch_store` gets each member's latest values, and skips intermediate ones."
     let mut seen = f64::INFINITY;
     for &number in writes.iter().rev() {
         let write = &history.writes[number];
         seen = seen.min(write.seen.get(&reader).copied().unwrap_or(f64::INFINITY));
         let lag = seen.min(history.end) - write.at.max(since).max(facts.since(write.process));
-        if facts.stays(write.process) {
-            verdict.demand(Law::Current, lag <= allowed, || {
-                let text = format!("{} has seen write {number} after {lag:.3} s", facts.describe(reader));
-                (Subject::Write { write: number, reader }, text)
-            });
+        if !facts.stays(write.process) {
+            continue;
+        }
+        let violation = || {
+            let text = format!("{} has seen write {number} after {lag:.3} s", facts.describe(reader));
+            (Subject::Write { write: number, reader }, text)
+        };
+        verdict.demand(Law::Current, lag <= allowed, violation);
+        // A reader that has missed earlier changes has to fetch them first.
+        let knows_reader = since.max(facts.since(write.process)) + allowed < write.at;
+        if is_sent_directly && knows_reader && reader != write.process {
+            verdict.demand(Law::Prompt, lag <= allowed_if_sent, violation);
         }
     }
 }
