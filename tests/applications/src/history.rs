@@ -24,7 +24,6 @@ pub struct History {
     pub end: f64,
     /// The text of a panic, or of an error that no step expects.
     pub panic: Option<String>,
-    pub trace_hash: u128,
 }
 
 #[derive(Debug, Default)]

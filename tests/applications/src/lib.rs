@@ -2,18 +2,12 @@
 //!
 //! A seed [draws](Plan::draw) a [`Plan`]: a few members, their programs, and sometimes a fault. [`play`](play::play) runs it on
 //! `adapter-sim`, where the programs use only the public handle and record what they see. The [`oracle`] judges that history, and
-//! a failing plan is [shrunk](shrink::shrink). `tests/compare` plays the same plans with the last release.
+//! a failing plan is [shrunk](shrink::shrink).
 //!
 //! A fault that is known and not fixed has a [switch](known::SWITCHES), which keeps it from flooding the results, and a plan in
 //! `known/`. That plan is an expected failure: its test fails once the fault is fixed, and then the switch has to go.
 
 #![allow(missing_docs, reason = "most fields are named after the option or the result that they hold")]
-
-// `tests/compare` compiles `play` once more, and has this crate under its name.
-extern crate self as applications;
-
-use adapter_sim as adapter;
-use sim as simulator;
 
 mod draw;
 pub mod history;

@@ -3,14 +3,14 @@
 use std::future::pending;
 use std::time::Duration;
 
-use applications::history::{self, CallEnd, Handler, Job, Reader, Reply};
-use applications::plan::{self, CallOption, Failure, Way};
+use adapter_sim::talk::{CallError, CallOptions, Dest, Incoming, ResponseSender, TypedCallEvent};
+use adapter_sim::{MemberId, Task};
 
-use super::adapter::talk::{CallError, CallOptions, Dest, Incoming, ResponseSender, TypedCallEvent};
-use super::adapter::{MemberId, Task};
 use super::messages::{dest, options};
 use super::millis;
 use super::process::{Number, Order, Process, Receipt, Topic, kind, text};
+use crate::history::{self, CallEnd, Handler, Job, Reader, Reply};
+use crate::plan::{self, CallOption, Failure, Way};
 
 /// Aborts a service when its reader is dropped.
 struct Service(Option<Task<()>>);

@@ -1,12 +1,12 @@
 //! The steps that send and read messages.
 
-use applications::history::{self, Item, Message, Reader};
-use applications::plan::{self, How, Step, To};
+use adapter_sim::Contact;
+use adapter_sim::talk::{Dest, Loss, Stamp, SubscribeOptions, TellError, WhenFull};
 
-use super::adapter::Contact;
-use super::adapter::talk::{Dest, Loss, Stamp, SubscribeOptions, TellError, WhenFull};
 use super::millis;
 use super::process::{Number, Order, Process, Topic, kind, text};
+use crate::history::{self, Item, Message, Reader};
+use crate::plan::{self, How, Step, To};
 
 pub(super) fn dest(to: Option<&To>, key: usize) -> Dest<'static> {
     match to {

@@ -1,5 +1,4 @@
-//! Plays a plan on `adapter-sim`. The comparison compiles this folder once for each release, as `super::adapter`
-//! and `super::simulator`.
+//! Plays a plan on `adapter-sim`.
 
 mod calls;
 mod messages;
@@ -13,12 +12,12 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use applications::history::{History, Message, seconds};
-use applications::plan::{Fault, FaultKind, Member, Plan};
+use adapter_sim::{Cluster, Instant, Kernel, Link, MemberId, Name, NodeId};
+use sim::fault::{Firewall, Paths};
 
 use self::process::Process;
-use super::adapter::{self, Cluster, Instant, Kernel, Link, MemberId, Name, NodeId};
-use super::simulator::fault::{Firewall, Paths};
+use crate::history::{History, Message, seconds};
+use crate::plan::{Fault, FaultKind, Member, Plan};
 
 const DAY: Duration = Duration::from_secs(24 * 3_600);
 /// Interval at which the run looks for its end.
@@ -89,7 +88,6 @@ pub fn play(plan: &Plan) -> History {
     }));
     let mut history = world.history();
     history.end = world.seconds(cluster.now());
-    history.trace_hash = cluster.trace_hash().0;
     history.panic = played.err().map(|panic| match panic.downcast::<String>() {
         Ok(text) => *text,
         Err(panic) => panic.downcast_ref::<&str>().copied().unwrap_or_default().into(),
@@ -230,7 +228,7 @@ fn run(cluster: &mut Cluster, world: &World, nodes: &[Node]) {
         }
         let mut rest = if plan.faults.is_empty() { REST } else { REST_AFTER_FAULTS };
         if history.messages.iter().any(Message::is_broadcast) {
-            rest += applications::BROADCAST_REPAIR;
+            rest += crate::BROADCAST_REPAIR;
         }
         if plan.kb_per_second > 0 {
             // Bytes on their way cause no record.

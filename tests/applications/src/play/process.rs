@@ -7,14 +7,14 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, MutexGuard, OnceLock};
 use std::time::Duration;
 
-use applications::history::{self, Flush, History, View, seconds};
-use applications::plan::{End, Member, Step};
+use adapter_sim::talk::{LockConfig, Locks, OwnStore, Talk};
+use adapter_sim::{Events, Fact, Handle, MemberId, Outcome};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use super::adapter::talk::{LockConfig, Locks, OwnStore, Talk};
-use super::adapter::{Events, Fact, Handle, MemberId, Outcome};
 use super::{World, millis};
+use crate::history::{self, Flush, History, View, seconds};
+use crate::plan::{End, Member, Step};
 
 /// Interval at which a process that keeps running looks whether the run is over.
 pub(super) const LOOK_INTERVAL: Duration = Duration::from_secs(1);
@@ -52,7 +52,7 @@ pub(super) struct Receipt<N> {
     pub(super) text: String,
 }
 
-pub(super) type Topic<N> = super::adapter::talk::Topic<Order<N>, Receipt<N>>;
+pub(super) type Topic<N> = adapter_sim::talk::Topic<Order<N>, Receipt<N>>;
 
 pub(super) fn text(bytes: u32) -> String {
     "x".repeat(bytes as usize)
@@ -86,8 +86,7 @@ impl<N: Number> Process<N> {
     pub(super) async fn main(mut self, events: Events<Talk>, member: Member) -> Outcome {
         let voters = self.world.plan.voters();
         if !voters.is_empty() {
-            self.locks =
-                Some(self.handle.locks(LockConfig::new(voters).lease(millis(applications::LEASE_MS)))?);
+            self.locks = Some(self.handle.locks(LockConfig::new(voters).lease(millis(crate::LEASE_MS)))?);
         }
         self.handle.spawn(self.clone().read_events(events));
         let name = self.handle.name();

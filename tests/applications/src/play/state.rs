@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use applications::history::{Claim, Listing, Place, Reading, Write};
-use applications::{LOCK_WAIT_MS, plan};
+use adapter_sim::talk::{Lease, OwnStore, StoreConfig};
 
-use super::adapter::talk::{Lease, OwnStore, StoreConfig};
 use super::millis;
 use super::process::{Number, Process, kind};
+use crate::history::{Claim, Listing, Place, Reading, Write};
+use crate::{LOCK_WAIT_MS, plan};
 
 /// Bytes of key-values beside which another one may exceed a member's limit.
 const STORE_BYTES: usize = 15_000_000;
