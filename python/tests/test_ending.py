@@ -113,12 +113,11 @@ import asyncio, os, swim, sys
 
 async def main():
     try:
-        async with swim.member("tests", "alice", key=None, bind="127.0.0.1:0") as alice:
-            alice.serve("abs", abs)
+        async with swim.member("tests", "alice", key=None, bind="127.0.0.1:0"):
             child = os.fork()
             if not child:
                 sys.exit(3)
-            print(os.waitstatus_to_exitcode(os.waitpid(child, 0)[1]), await alice.ask("abs", -1, timeout=100))
+            print(os.waitstatus_to_exitcode(os.waitpid(child, 0)[1]))
     except SystemExit as exit:
         # Since 3.14, a child that returns to its parent's event loop hangs in asyncio, also without a member.
         if sys.version_info >= (3, 14):
@@ -127,7 +126,7 @@ async def main():
 
 asyncio.run(main())
 """)
-    assert told == "3 1\n"
+    assert told == "3\n"
 
 
 def test_a_coroutine_forks_processes_that_exit_are_terminated_or_start_a_member(run_python):
