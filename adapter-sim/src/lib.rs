@@ -119,8 +119,8 @@ pub use swim_core::{
     KeyFingerprint, KeyId, Keyring, KeyringError, LOST_PEERS, Load, Local, Lost, Machine, Member, MemberId,
     Members, Membership, MetricKind, Metrics, MissingMember, Mode, Operator, OperatorKey, Origin, PLAIN_MAX,
     REGISTER_BYTES_MAX, REGISTERS_MAX, Record, RegisterError, RestoreError, SeedList, SetRegisters, Snapshot,
-    SnapshotError, SnapshotWriter, StreamId, StreamInput, Suite, Told, Transmit, ZONE, ZONE_MAX, is_listed,
-    is_reserved, read_zone,
+    SnapshotError, SnapshotWriter, StreamId, StreamInput, Suite, Told, Transmit, ZONE, ZONE_MAX, is_reserved,
+    read_zone,
 };
 pub use swim_core::{
     Addr, Config, DropReason, Entry, Event, Fact, Instant, JoinFailure, Name, Node, Peer, Roster, State,

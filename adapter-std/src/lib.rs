@@ -183,8 +183,8 @@ pub use swim_core::{
     InvalidName, Journal, JournalInput, KeyFingerprint, KeyId, KeyringError, LOST_PEERS, Link, Load, Lost,
     Members, MetricKind, Metrics, MissingMember, Mode, Operator, OperatorKey, Origin, PLAIN_MAX,
     REGISTER_BYTES_MAX, REGISTERS_MAX, Record, RegisterError, RestoreError, SeedList, Snapshot,
-    SnapshotError, SnapshotWriter, StreamId, StreamInput, Suite, Told, Transmit, ZONE, ZONE_MAX, is_listed,
-    is_reserved, read_zone,
+    SnapshotError, SnapshotWriter, StreamId, StreamInput, Suite, Told, Transmit, ZONE, ZONE_MAX, is_reserved,
+    read_zone,
 };
 #[cfg(buggify)]
 #[doc(hidden)]

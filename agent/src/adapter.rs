@@ -42,8 +42,6 @@ pub(crate) trait NodeAccess {
     fn now(&self) -> Instant;
     fn with<R>(&self, call: impl FnOnce(&mut Talk, Instant) -> R) -> R;
     fn with_node<R>(&self, call: impl FnOnce(&Node) -> R) -> R;
-    /// Sets a state channel, or removes it.
-    fn write_channel(&self, channel: &str, value: Option<&[u8]>) -> Result<(), String>;
     /// Blocks until the state is on the disk, if the node has a state file.
     fn save_state(&self);
 }
@@ -59,14 +57,6 @@ impl NodeAccess for Handle {
 
     fn with_node<R>(&self, call: impl FnOnce(&Node) -> R) -> R {
         Handle::with_node(self, call)
-    }
-
-    fn write_channel(&self, channel: &str, value: Option<&[u8]>) -> Result<(), String> {
-        let written = match value {
-            Some(value) => self.set_state(channel, value),
-            None => self.remove_state(channel),
-        };
-        written.map_err(|error| error.to_string())
     }
 
     fn save_state(&self) {

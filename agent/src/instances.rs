@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use swim_core::{Contact, Instant, JoinStatus, Member, MissingMember, Name, Node, State, ZONE, is_listed};
+use swim_core::{Contact, Instant, JoinStatus, Member, MissingMember, Name, Node, State, ZONE, is_reserved};
 
 use crate::adapter::{Handle, read_members};
 use crate::departures::{Departures, Inherited};
@@ -96,7 +96,7 @@ impl Host {
 
     fn of_missing(member: &MissingMember, is_recent: bool) -> Option<Self> {
         let presence = if is_recent { Presence::Doubted } else { Presence::Failed };
-        let registers = member.registers().filter(|(key, _)| is_listed(key));
+        let registers = member.registers().filter(|(key, _)| !is_reserved(key));
         Some(Self::new(member.name(), member.addr().as_ip()?, presence, registers))
     }
 

@@ -17,7 +17,6 @@ use swim_core::{
     ClusterId, Config, Entry, Fact, IDENTITY, Instant, Keyring, Local, Member, Membership, Name, Node,
     REGISTER_BYTES_MAX, Record, RegisterError, SetRegisters, Snapshot, State, ZONE, read_zone,
 };
-use swim_driver::internal::copy_snapshot;
 
 use crate::clock::today;
 use crate::text::printable;
@@ -56,30 +55,12 @@ pub(crate) fn is_tag(key: &str) -> bool {
     !is_reserved(key)
 }
 
-/// Returns the state channel to which a tag also writes.
-pub(crate) fn channel_of(key: &str) -> Option<&str> {
-    key.strip_prefix("state/").filter(|channel| !channel.is_empty())
-}
-
-/// Returns the key of the tag that also writes to a state channel.
-pub(crate) fn tag_of_channel(channel: &str) -> String {
-    format!("state/{channel}")
-}
-
-/// Returns a fact as users see it, or `None` if it is about a register that is not a tag. `before` is its member in a
-/// roster that has not applied it yet.
-pub(crate) fn visible_fact(fact: &Fact, before: Option<&Entry>) -> Option<Fact> {
+/// Returns whether users see a fact. They do not see the registers that are not tags.
+pub(crate) fn is_visible(fact: &Fact) -> bool {
     match fact {
-        Fact::Updated { key, .. } if channel_of(key).is_some() => {
-            before?.registers.contains_key(key).then(|| fact.clone())
-        }
-        Fact::Updated { key, .. } if !is_tag(key) => None,
-        // Its `Updated` follows.
-        Fact::Listed { value: Some(_), .. } => None,
-        Fact::Listed { member, key, .. } => {
-            Some(Fact::Updated { member: member.clone(), key: key.clone(), value: None })
-        }
-        _ => Some(fact.clone()),
+        Fact::Updated { key, .. } => is_tag(key),
+        Fact::LossReport { .. } => false,
+        _ => true,
     }
 }
 
@@ -266,37 +247,13 @@ where
     Ok(())
 }
 
-/// Returns the snapshot of a restored node without the tags `state/…` that are no longer wanted, and whose channels have had a
-/// later write. Returns `None` if it has no such tag.
-///
-/// [`apply`] would remove those channels for all members. Writing them again would give them a new date, which could replace a
-/// value from the time in which this node was down.
-pub(crate) fn without_superseded_tags(snapshot: &[u8], node: &Node, wanted: &Registers) -> Option<Vec<u8>> {
-    let snapshot = Snapshot::open(snapshot).ok()?;
-    let is_superseded = |record: &Record<'_>| match record {
-        Record::Register(tag) if tag.owner == snapshot.origin.name && tag.value.is_some() => {
-            let is_dropped = !wanted.contains_key(tag.key) && !node.is_mirror(tag.key);
-            is_dropped
-                && snapshot
-                    .channels()
-                    .any(|write| channel_of(tag.key) == Some(write.channel) && write.stamp > tag.stamp)
-        }
-        _ => false,
-    };
-    if !snapshot.records().any(|record| is_superseded(&record)) {
-        return None;
-    }
-    copy_snapshot(&snapshot, &snapshot.origin, |record| !is_superseded(record))
-}
-
 /// Applies the differences between two sets of tags: all of them, or none if one does not fit. Keeps other registers, such
 /// as those of a bridge.
 pub(crate) fn change<M>(node: &mut M, now: Instant, old: &Registers, new: &Registers) -> Result<(), String>
 where
     M: Membership + SetRegisters,
 {
-    let is_outdated = |key: &&String| !new.contains_key(*key) && !node.node().is_mirror(key);
-    let outdated: Vec<_> = old.keys().filter(is_outdated).cloned().collect();
+    let outdated: Vec<_> = old.keys().filter(|key| !new.contains_key(*key)).cloned().collect();
     let changed = new.iter().filter(|(key, value)| old.get(*key) != Some(value));
     update(node, now, &outdated, &changed.map(|(key, value)| (key.clone(), value.clone())).collect())?;
     publish_version(node, now);
@@ -313,18 +270,9 @@ pub(crate) fn update<M>(
 where
     M: Membership + SetRegisters,
 {
-    // The removal of its register would remove the channel for all members.
-    if let Some(channel) =
-        removed.iter().filter(|key| node.node().is_mirror(key)).find_map(|key| channel_of(key))
-    {
-        let channel = printable(channel);
-        return Err(format!(
-            "state/{channel} is not a tag but a state channel; `swim state remove {channel}` removes it for all members"
-        ));
-    }
     // Members receive each write, so it cannot be undone. The changes are tried on a copy first.
     let mut copy = idle_node()?;
-    for (key, value) in node.node().local().registers().filter(|(key, _)| !node.node().is_mirror(key)) {
+    for (key, value) in node.node().local().registers() {
         copy.set(now, key, value).map_err(|error| refused(key, &error))?;
     }
     write(&mut copy, now, removed, wanted.iter().collect())?;
@@ -349,7 +297,7 @@ where
     };
     let (growing, others): (Vec<_>, Vec<_>) = wanted.into_iter().partition(grows);
     for (key, value) in others.into_iter().chain(growing) {
-        if node.node().local().register(key) != Some(value.as_bytes()) || node.node().is_mirror(key) {
+        if node.node().local().register(key) != Some(value.as_bytes()) {
             set(node, now, key, value).map_err(|error| refused(key, &error))?;
         }
     }
@@ -429,7 +377,6 @@ mod tests {
     proptest! {
         #![proptest_config(ProptestConfig::with_cases(depth::property_cases(256)))]
 
-        /// A register `state/…` that was set as such keeps its room, unlike the mirror of a channel.
         #[test]
         fn state_channels_take_no_room_from_an_update_of_tags(
             channels in 0..70_usize,
@@ -438,7 +385,7 @@ mod tests {
         ) {
             let (mut node, now) = (idle_node().expect("a node"), Instant::ZERO);
             for number in 0..kept {
-                node.set(now, &format!("state/kept{number}"), b"v").expect("it fits");
+                node.set(now, &format!("kept{number}"), b"v").expect("it fits");
             }
             for number in 0..channels {
                 node.set_state(now, &number.to_string(), b"v").expect("it fits");

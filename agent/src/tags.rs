@@ -9,12 +9,12 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use swim_core::{Node, RegisterError};
+use swim_core::RegisterError;
 
 use crate::adapter::NodeAccess;
 use crate::files::{self, follow_links, replace, with_suffix};
 use crate::problem::warn;
-use crate::registers::{self, Maintenance, Registers, channel_of, is_maintenance, tag_of_channel};
+use crate::registers::{self, Maintenance, Registers, is_maintenance};
 use crate::sync::Mutex;
 use crate::text::assignment;
 
@@ -129,7 +129,6 @@ impl OwnTags {
         set: &Registers,
     ) -> Result<(), String> {
         let mut sources = self.sources.lock();
-        let superseded = handle.with_node(|node| superseded_channels(node, set));
         handle.with(|node, now| registers::update(node, now, removed, set))?;
         // The host may be switched off right after the reply.
         if removed.iter().chain(set.keys()).any(|key| is_maintenance(key)) {
@@ -141,32 +140,6 @@ impl OwnTags {
         for (key, value) in set {
             sources.change(key, Some(value));
         }
-        let saved = self.save(&sources);
-        for (channel, value) in superseded {
-            handle.write_channel(channel, Some(value))?;
-        }
-        saved
-    }
-
-    /// Sets or removes a state channel, for a command. That also changes the tag of the channel, if this node has it.
-    pub(crate) fn write_channel(
-        &self,
-        handle: &impl NodeAccess,
-        channel: &str,
-        value: Option<&[u8]>,
-    ) -> Result<(), String> {
-        let mut sources = self.sources.lock();
-        let key = tag_of_channel(channel);
-        let tag =
-            |node: &Node| node.local().register(&key).filter(|_| !node.is_mirror(&key)).map(<[u8]>::to_vec);
-        let had_tag = handle.with_node(tag).is_some();
-        handle.write_channel(channel, value)?;
-        if !had_tag {
-            return Ok(());
-        }
-        // The file holds only text. Without its tag, the channel still keeps its value at a restart.
-        let text = handle.with_node(tag).and_then(|value| String::from_utf8(value).ok());
-        sources.change(&key, text.as_deref());
         self.save(&sources)
     }
 
@@ -228,23 +201,6 @@ impl OwnTags {
             format!("the tags have changed, but a restart will undo this: cannot write {file}: {why}")
         })
     }
-}
-
-/// Returns the channels whose tags already have these values, but which another write has changed since. Setting an equal tag
-/// writes nothing.
-fn superseded_channels<'a>(node: &Node, tags: &'a Registers) -> Vec<(&'a str, &'a [u8])> {
-    let mut superseded = Vec::new();
-    for (key, value) in tags {
-        let value = value.as_bytes();
-        if let Some(channel) = channel_of(key)
-            && node.local().register(key) == Some(value)
-            && !node.is_mirror(key)
-            && node.channel(channel).is_none_or(|current| current.value != value)
-        {
-            superseded.push((channel, value));
-        }
-    }
-    superseded
 }
 
 fn read_changes(file: &Path) -> BTreeMap<String, Change> {

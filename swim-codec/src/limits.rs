@@ -7,7 +7,6 @@ pub const REGISTER_KEY_MAX: usize = 64;
 /// Maximum length of a register's value, in bytes.
 pub const REGISTER_VALUE_MAX: usize = 512;
 /// Maximum length of a state channel's name, in bytes of UTF-8. The minimum is 1.
-// With the prefix `state/`, it is the key of a register.
 pub const CHANNEL_NAME_MAX: usize = 58;
 /// Maximum length of a Unix socket address, in bytes.
 // `sun_path` has 108 bytes on Linux, with a terminating NUL.

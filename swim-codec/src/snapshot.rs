@@ -32,6 +32,7 @@ const HEAD_LEN: usize = MAGIC.len() + 1;
 mod kind {
     pub(super) const ORIGIN: u8 = 1;
     pub(super) const SEED: u8 = 2;
+    pub(super) const PLAIN_TAGS: u8 = 19;
 }
 
 /// The member that took a snapshot.
@@ -51,6 +52,7 @@ pub struct Origin<'a> {
 
 /// A record of a snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum Record<'a> {
     /// Address of a seed.
     Seed(AddrRef<'a>),
@@ -58,6 +60,9 @@ pub enum Record<'a> {
     Claim(Claim<'a>),
     /// A key and value published by a member.
     Register(Register<'a>),
+    /// States that registers are only tags. In a snapshot without it, the register `state/<channel>` is also a write to that
+    /// state channel.
+    PlainTags,
 }
 
 /// Builds a snapshot in a buffer of the caller. Dropping the writer without [`finish`](Self::finish) restores the
@@ -91,15 +96,19 @@ impl<'b> SnapshotWriter<'b> {
             }
             Record::Claim(claim) => message::write(&Message::Claim(*claim), usize::MAX, self.buf),
             Record::Register(register) => message::write(&Message::Register(*register), usize::MAX, self.buf),
+            Record::PlainTags => {
+                Writer::new(usize::MAX, self.buf).message(kind::PLAIN_TAGS, |_| {});
+                true
+            }
         }
     }
 
-    /// Appends a certificate or a ban. Versions that do not support identities skip it.
+    /// Appends a certificate or a ban.
     pub fn push_proof(&mut self, proof: &Proof) {
         proof.write(&mut Writer::new(usize::MAX, self.buf));
     }
 
-    /// Appends the record of a state channel. Earlier releases skip it. Returns `false`, and appends nothing, if a length
+    /// Appends the record of a state channel. Returns `false`, and appends nothing, if a length
     /// exceeds its [limit](crate::limits).
     #[must_use]
     pub fn push_channel(&mut self, record: &ChannelRecord<'_>) -> bool {
@@ -214,6 +223,9 @@ fn read(kind: u8, bytes: &[u8]) -> Result<Option<Record<'_>>, Malformed> {
         let addr: AddrRef<'_> = message::read_fields(bytes)?;
         addr.check().map_err(|_| Malformed::OverLimit)?;
         return Ok(Some(Record::Seed(addr)));
+    }
+    if kind == kind::PLAIN_TAGS {
+        return Ok(Some(Record::PlainTags));
     }
     Ok(match message::read(kind, bytes)? {
         Some(Message::Claim(claim)) => Some(Record::Claim(claim)),

@@ -17,13 +17,13 @@ use crate::machine::{Instant, StreamId};
 use crate::members::channels::ChannelTable;
 use crate::members::departed::LostAddresses;
 use crate::members::registers::{
-    CLOCK, Merge, Register, RegisterError, RegisterIndex, Registers, STORE, ZONE, channel_of, read_zone,
+    Merge, Register, RegisterError, RegisterIndex, Registers, STORE, ZONE, read_zone,
 };
 use crate::members::restarts::Restarts;
 use crate::members::row::Precedence;
 use crate::members::zones::Zones;
 use crate::members::{MemberIndex, Table};
-use crate::pace::{Class, Pace, Urgency};
+use crate::pace::{Pace, Urgency};
 use crate::rng::Rng;
 use crate::stats::{DropReason, Stats, add};
 use crate::timers::{Timer, Timers};
@@ -347,13 +347,7 @@ impl Context {
         let Some(register) = self.registers.get(place) else {
             return violated!("only a stored register is gossiped");
         };
-        // A write to a channel also changes two registers of its writer, for earlier releases. If many members take turns to
-        // write, each of those registers changes seldom.
-        let class = match channel_of(&register.key).and_then(|channel| self.channels.index_of(channel)) {
-            Some(record) if self.channels.class(record, self.now) == Class::Routine => Class::Routine,
-            None if *register.key == *CLOCK && self.gossip.has_routine_channels() => Class::Routine,
-            Some(_) | None => self.registers.class(place, self.now),
-        };
+        let class = self.registers.class(place, self.now);
         if register.owner == MemberIndex::LOCAL {
             self.queue_gossip(Update::OwnRegister(place, class), Urgency::OwnWrite);
         } else {
@@ -549,10 +543,6 @@ impl Context {
         for register in row.registers().places().iter().filter_map(|&place| self.registers.get(place)) {
             if let Some(value) = register.value.as_ref().filter(|_| *register.key != *STORE) {
                 let (key, value) = (register.key.clone(), Some(value.clone()));
-                if row.registers().is_channel_tag(register) {
-                    let (member, key, value) = (row.name.clone(), key.clone(), value.clone());
-                    self.events.push(Fact::Listed { member, key, value });
-                }
                 self.events.push(Fact::Updated { member: row.name.clone(), key, value });
             }
         }
@@ -582,9 +572,7 @@ impl Context {
         let is_forwarded = relay == Relay::Forward && row.announced;
         let (id, epoch) = (row.id, row.epoch);
         let known = self.registers.find(row.registers(), &key);
-        let was_tag = known.is_some_and(|known| row.registers().is_channel_tag(known));
         let is_change = known.is_some();
-        let is_tag = row.registers().is_channel_tag(&offered);
         let before = known.map_or(0, |known| self.table.register_hash(id, epoch, known));
         let after = self.table.register_hash(id, epoch, &offered);
         let registers = &mut self.registers;
@@ -606,12 +594,7 @@ impl Context {
                 }
                 if *key == *STORE {
                     self.store_changes += 1;
-                } else if let Some(row) = self.table.get(owner).filter(|row| row.is_live() && *key != *CLOCK)
-                {
-                    if value.is_some() && is_tag != was_tag {
-                        let value = value.clone().filter(|_| is_tag);
-                        self.events.push(Fact::Listed { member: row.name.clone(), key: key.clone(), value });
-                    }
+                } else if let Some(row) = self.table.get(owner).filter(|row| row.is_live()) {
                     self.events.push(Fact::Updated { member: row.name.clone(), key, value });
                 }
                 if is_forwarded {
@@ -622,19 +605,6 @@ impl Context {
             Some(Merge::Full) => Err(RegisterError::Full),
             Some(Merge::Known) | None => Ok(()),
         }
-    }
-
-    /// Records that a member reserves stamps for mirrors, and reports those that were listed as tags so far.
-    pub(crate) fn recognize_mirrors(&mut self, owner: MemberIndex) {
-        let Some(row) = self.table.row(owner) else { return };
-        let owned = row.registers();
-        for register in owned.places().iter().filter_map(|&place| self.registers.get(place)) {
-            if row.is_live() && register.resembles_mirror() && !owned.is_mirror(register) {
-                let (member, key) = (row.name.clone(), register.key.clone());
-                self.events.push(Fact::Listed { member, key, value: None });
-            }
-        }
-        self.table.with_registers(owner, |owned| owned.has_mirrors = true);
     }
 
     pub(crate) fn uptime(&self) -> Duration {

@@ -22,24 +22,24 @@ pub struct Event {
 
 impl Event {
     /// Returns whether the event is about a [reserved](is_reserved) register, and not about one of an
-    /// application, or is [`Listed`](Fact::Listed).
+    /// application, or is a [`LossReport`](Fact::LossReport).
     #[must_use]
     pub fn is_internal(&self) -> bool {
         match &self.fact {
             Fact::Updated { key, .. } => is_reserved(key),
-            Fact::Listed { .. } => true,
+            Fact::LossReport { .. } => true,
             _ => false,
         }
     }
 
-    /// Turns the [`Updated`](Fact::Updated) of a loss report into [`Listed`](Fact::Listed), which applications ignore. To
+    /// Turns the [`Updated`](Fact::Updated) of a loss report into [`LossReport`](Fact::LossReport), which applications ignore. To
     /// omit the event would leave a gap in the versions, which a [`Roster`](crate::Roster) takes for lost events.
     #[doc(hidden)]
     #[must_use]
     pub fn hide_loss_report(self) -> Self {
         match self.fact {
             Fact::Updated { member, key, value } if *key == *LOSSY => {
-                Self { version: self.version, fact: Fact::Listed { member, key, value } }
+                Self { version: self.version, fact: Fact::LossReport { member, is_lossy: value.is_some() } }
             }
             _ => self,
         }
@@ -196,20 +196,15 @@ pub enum Fact {
         /// The member's name.
         member: Name,
     },
-    /// Tells a [`Roster`](crate::Roster) whether a register `state/…` is [listed](crate::Member::listed_registers),
-    /// which its key does not show. It precedes the first [`Updated`](Self::Updated) of one that was set as a register.
-    /// Other readers can ignore it.
-    ///
-    /// The adapters also deliver a [loss report](crate::Member::is_lossy) as this event, so that applications do not take
+    /// A member has begun or ended its [report of packet loss](crate::Member::is_lossy). A [`Node`](crate::Node) reports
+    /// that as the update of a reserved register. The adapters deliver this event instead, so that applications do not take
     /// it for an update of one of their registers.
     #[non_exhaustive]
-    Listed {
-        /// The register's owner.
+    LossReport {
+        /// The member's name.
         member: Name,
-        /// The register's key.
-        key: Arc<str>,
-        /// Its value; `None` if it has turned out to repeat a state channel, and is no longer listed.
-        value: Option<Arc<[u8]>>,
+        /// Set while the member loses packets.
+        is_lossy: bool,
     },
 }
 
@@ -256,7 +251,7 @@ kinds! {
     HasLeft = "has_left",
     Lagged = "lagged",
     Exited = "exited",
-    Listed = "listed",
+    LossReport = "loss_report",
 }
 
 impl Fact {
@@ -304,7 +299,7 @@ impl Fact {
             | Self::Forgotten { member }
             | Self::KeyMismatch { member, .. }
             | Self::Exited { member }
-            | Self::Listed { member, .. }
+            | Self::LossReport { member, .. }
             | Self::Banned { member } => (Some(member), None),
             Self::HasJoined { .. }
             | Self::JoinFailed { .. }
@@ -426,8 +421,11 @@ impl fmt::Display for Fact {
                 write!(f, "the process of {} has ended; its host responds", Text(member.as_str()))
             }
             Self::Left { member } => write!(f, "{} left the cluster", At(member)),
-            Self::Updated { member, key, value } | Self::Listed { member, key, value } if **key == *LOSSY => {
-                let state = if value.is_some() { "is lossy" } else { "is no longer lossy" };
+            Self::Updated { member, key, value } if **key == *LOSSY => {
+                Self::LossReport { member: member.clone(), is_lossy: value.is_some() }.fmt(f)
+            }
+            Self::LossReport { member, is_lossy } => {
+                let state = if *is_lossy { "is lossy" } else { "is no longer lossy" };
                 write!(f, "{} {state}", Text(member.as_str()))
             }
             Self::Updated { member, key, value } if is_reserved(key) => {
@@ -442,10 +440,6 @@ impl fmt::Display for Fact {
             }
             Self::Updated { member, key, value: None } => {
                 write!(f, "{} removed {}", Text(member.as_str()), Text(key))
-            }
-            Self::Listed { member, key, value } => {
-                let what = if value.is_some() { "is a tag" } else { "repeats a state channel" };
-                write!(f, "{} of {} {what}", Text(key), Text(member.as_str()))
             }
             Self::Forgotten { member } => {
                 write!(f, "{} has been gone for so long that it is forgotten", Text(member.as_str()))

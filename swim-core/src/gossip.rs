@@ -128,10 +128,6 @@ impl Gossip {
         self.count(|(kind, _)| matches!(kind, Kind::OwnRegister | Kind::ForeignRegister))
     }
 
-    pub(crate) fn has_routine_channels(&self) -> bool {
-        self.count(|queue| queue == (Kind::Channel, Class::Routine)) > 0
-    }
-
     fn count(&self, is_counted: impl Fn((Kind, Class)) -> bool) -> usize {
         self.queues.iter().zip(QUEUES).filter(|&(_, id)| is_counted(id)).map(|(queue, _)| queue.len()).sum()
     }

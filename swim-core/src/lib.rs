@@ -153,7 +153,6 @@ mod config;
 mod contact;
 mod context;
 mod detector;
-mod earlier;
 mod event;
 mod gossip;
 mod limits;
@@ -181,8 +180,7 @@ pub use machine::{Instant, Machine, StreamId, StreamInput, Transmit};
 pub use members::channels::{CHANNELS_MAX, Channel};
 pub use members::missing::MissingMember;
 pub use members::registers::{
-    IDENTITY, REGISTER_BYTES_MAX, REGISTERS_MAX, RegisterError, ZONE, ZONE_MAX, is_listed, is_reserved,
-    read_zone,
+    IDENTITY, REGISTER_BYTES_MAX, REGISTERS_MAX, RegisterError, ZONE, ZONE_MAX, is_reserved, read_zone,
 };
 pub use members::view::{Member, Members, Peer};
 pub use node::Node;

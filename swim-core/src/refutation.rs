@@ -7,13 +7,12 @@ use core::time::Duration;
 use swim_codec::{Addr, Claim, Epoch, Incarnation, MemberId, State};
 
 use crate::context::Context;
-use crate::earlier::mirror::{keep_kind, withdraw_again};
 use crate::event::Fact;
 use crate::gossip::Relay;
 use crate::limits::RateLimit;
 use crate::machine::Instant;
 use crate::members::MemberIndex;
-use crate::members::registers::{Register, channel_of};
+use crate::members::registers::Register;
 use crate::members::row::{
     Belief, Precedence, Source, follow_stamp, is_implausible_epoch, is_implausible_incarnation,
     is_implausible_stamp,
@@ -280,16 +279,8 @@ impl Refutation {
             return self.raise_epoch_above(cx, forged.epoch);
         }
         let (key, value) = (forged.key.into(), known.and_then(|known| known.value.clone()));
-        if value.is_none() && channel_of(forged.key).is_some() {
-            // An ordinary tombstone would remove the channel.
-            if let Some(tombstone) = withdraw_again(cx, forged) {
-                self.send_tombstone(cx, sender, tombstone);
-            }
-            return;
-        }
         let mut register =
             Register { owner: MemberIndex::LOCAL, key, stamp: cx.stamp.saturating_add(1), value };
-        keep_kind(&mut register, known);
         if !cx.registers.has_room_for(cx.table.local().registers(), &register) {
             if forged.value.is_none() {
                 // All members keep the latest tombstones that fit. With new stamps, these would evict each other for ever.

@@ -7,7 +7,6 @@ use core::fmt;
 use swim_codec::Name;
 
 use crate::event::{Event, Fact};
-use crate::members::registers::is_listed;
 use crate::members::registers::is_reserved;
 use crate::members::view::{Member, Peer};
 use crate::node::Node;
@@ -107,13 +106,6 @@ impl Roster {
             }
             Fact::Updated { member, key, value } => {
                 if let Some(entry) = self.members.get_mut(member)
-                    && (is_listed(key) || entry.registers.contains_key(key))
-                {
-                    entry.update(key, value.as_ref());
-                }
-            }
-            Fact::Listed { member, key, value } => {
-                if let Some(entry) = self.members.get_mut(member)
                     && !is_reserved(key)
                 {
                     entry.update(key, value.as_ref());
@@ -123,6 +115,7 @@ impl Roster {
                 self.members.remove(&member.name);
             }
             Fact::Forgotten { .. }
+            | Fact::LossReport { .. }
             | Fact::HasJoined { .. }
             | Fact::JoinFailed { .. }
             | Fact::NameConflict { .. }

@@ -10,7 +10,6 @@ const LAYERS: &[&[&str]] = &[
     &["members"],
     &["contact", "event", "gossip", "timers", "transport"],
     &["context"],
-    &["earlier"],
     &["channels"],
     &["detector", "refutation", "replay", "sync"],
     &["verify"],

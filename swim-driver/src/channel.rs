@@ -97,16 +97,12 @@ impl<M: Membership> Handle<M> {
         self.with_node(|node| node.channels(prefix).map(ChannelState::of).collect())
     }
 
-    /// Returns the values of a state channel, beginning with the current one, and its [removals](ChannelState::is_removed)
-    /// by [`remove_state`](Self::remove_state).
-    ///
-    /// It skips a removal of the register `state/<channel>`, and logs a warning once: programs that remove a channel in
-    /// that way expect only values. [`watch_states`](Self::watch_states) reports those removals, too.
+    /// Returns the values of a state channel, beginning with the current one, and its [removals](ChannelState::is_removed).
     pub fn watch_state(&self, channel: &str) -> StateChanges<M> {
         StateChanges::new(Arc::clone(self.shared()), Selection::One(channel.into()))
     }
 
-    /// Like [`watch_state`](Self::watch_state), for all channels whose names start with `prefix`, and with every removal.
+    /// Like [`watch_state`](Self::watch_state), for all channels whose names start with `prefix`.
     ///
     /// ```
     /// # async fn example(cluster: swim_driver::Handle) -> Result<(), swim_driver::Error> {
@@ -137,8 +133,6 @@ pub struct StateChanges<M: Machine = Node> {
     compared: Option<u64>,
     /// Channels that differed then. All get their turn before the next comparison, so a busy one hides no other.
     changed: VecDeque<Arc<str>>,
-    /// Set once a removal was not reported.
-    has_skipped_removal: bool,
 }
 
 #[derive(Debug)]
@@ -150,15 +144,7 @@ enum Selection {
 impl<M: Membership> StateChanges<M> {
     fn new(shared: Arc<Shared<M>>, selection: Selection) -> Self {
         let watcher = shared.lock().watchers.register();
-        Self {
-            shared,
-            watcher,
-            selection,
-            read: BTreeMap::new(),
-            compared: None,
-            changed: VecDeque::new(),
-            has_skipped_removal: false,
-        }
+        Self { shared, watcher, selection, read: BTreeMap::new(), compared: None, changed: VecDeque::new() }
     }
 
     /// Returns the next write; `None` when this member has ended. Dropping the future loses nothing.
@@ -209,10 +195,6 @@ impl<M: Membership> StateChanges<M> {
     /// Returns the latest write to a channel, unless the reader has it.
     fn take_change(&mut self, node: &Node, name: Arc<str>) -> Option<ChannelState> {
         let Some(now) = node.channel(&name) else {
-            if matches!(self.selection, Selection::One(_)) && node.is_channel_removed_by_register(&name) {
-                self.has_skipped_removal |= self.read.contains_key(&name);
-                return None;
-            }
             let last = self.read.remove(&name)?;
             let writer = node.channel_remover(&name).cloned().unwrap_or(last.writer);
             return Some(ChannelState {
@@ -235,18 +217,7 @@ impl<M: Membership> Stream for StateChanges<M> {
     type Item = ChannelState;
 
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<ChannelState>> {
-        let has_warned = self.has_skipped_removal;
-        let change = self.poll_change(cx);
-        // Outside of the lock, because a subscriber may use the handle.
-        if let Selection::One(channel) = &self.selection
-            && self.has_skipped_removal != has_warned
-        {
-            tracing::warn!(
-                channel,
-                "watch_state does not report the removal of a channel's register; use remove_state or watch_states"
-            );
-        }
-        change
+        self.poll_change(cx)
     }
 }
 

@@ -15,7 +15,7 @@ use crate::control::MISSING_MEMBERS;
 use crate::control::members::{check_status, object, status_word, zone};
 use crate::json::seconds;
 use crate::problem::{Problem, warn};
-use crate::registers::{MAINTENANCE, Maintenance, SERVICE_PREFIX, ServiceStatus, VERSION, channel_of};
+use crate::registers::{MAINTENANCE, Maintenance, SERVICE_PREFIX, ServiceStatus, VERSION};
 use crate::text::{count, printable};
 use crate::time::format_duration;
 
@@ -367,15 +367,10 @@ pub(super) fn set(args: &SetArgs) -> Result<(), Problem> {
     args.client.print(|| format!("set {}", count(number, "tag")), || json!({"set": number}))
 }
 
-/// Explains why the value of a well-known register, such as that of a service, will not have its effect, or has another one.
+/// Explains why the value of a well-known register, such as that of a service, will not have its effect.
 fn explain_unusable(key: &str, value: &str) -> Option<&'static str> {
     if key == VERSION {
         return Some("is shown as the version of the program; choose another key");
-    }
-    if channel_of(key).is_some() {
-        return Some(
-            "is listed as a tag, and also sets a state channel; `swim state set` sets only the channel",
-        );
     }
     if key == MAINTENANCE && Maintenance::read(value).is_none() {
         return Some("has no end, so the host is not in maintenance; use `swim maintenance 2h`");
@@ -396,12 +391,6 @@ pub(super) fn unset(args: &UnsetArgs) -> Result<(), Problem> {
     let has = |key: &&String| stats.get("tags").is_none_or(|tags| tags.contains_key(*key));
     for key in args.keys.iter().filter(|key| !has(key)) {
         warn(&format!("the node had no tag {}", printable(key)));
-    }
-    for channel in args.keys.iter().filter(has).filter_map(|key| channel_of(key)) {
-        let channel = printable(channel);
-        warn(&format!(
-            "the state channel {channel} is removed with its tag, unless another member wrote it last"
-        ));
     }
     let number = args.keys.iter().filter(has).count();
     args.client.print(|| format!("removed {}", count(number, "tag")), || json!({"removed": number}))

@@ -17,7 +17,7 @@ use crate::credentials::without_keys;
 use crate::endpoint::is_switch;
 use crate::files::unquoted;
 use crate::problem::warn;
-use crate::registers::{self, Registers, SERVICE_PREFIX, VERSION, channel_of, check_zone};
+use crate::registers::{self, Registers, SERVICE_PREFIX, VERSION, check_zone};
 use crate::text::printable;
 use crate::time::{format_duration, parse_date, parse_duration};
 
@@ -127,13 +127,12 @@ fn pairs(text: &str, origin: &str) -> Vec<String> {
 
 fn begins_with_key(part: &str) -> bool {
     // Any other slash may belong to a value, as in `accept=text/html,text/xml;q=0.9`.
-    let may_have_slash = channel_of(part).is_some();
-    let part = part.strip_prefix(SERVICE_PREFIX).or_else(|| channel_of(part)).unwrap_or(part);
+    let part = part.strip_prefix(SERVICE_PREFIX).unwrap_or(part);
     let Some((key, _)) = part.split_once('=') else { return false };
     let key = key.trim_end();
     !key.is_empty()
         && !key.contains(|c: char| c.is_whitespace() || "\"'{}[]():?&".contains(c))
-        && (may_have_slash || !key.contains('/'))
+        && !key.contains('/')
 }
 
 /// Whether a value continues with a comment line, or with a tag whose key has a slash, such as `example.org/team=db`.
@@ -332,13 +331,12 @@ mod tests {
         assert_eq!(typed("set", "motd=Hello, world"), ["motd=Hello, world"]);
         assert_eq!(typed("set", "at={\"x\": 1, \"y\": \"=\"},z="), ["at={\"x\": 1, \"y\": \"=\"}", "z="]);
         assert_eq!(typed("set", "role"), ["role"]);
-        assert_eq!(typed("registers", "a=1,state/leader=n1, b"), ["a=1", "state/leader=n1, b"]);
+        assert_eq!(typed("registers", "a=1,leader=n1, b"), ["a=1", "leader=n1, b"]);
         assert_eq!(typed("registers", "labels=a,b"), ["labels=a,b"]);
     }
 
     #[test]
-    fn the_tag_of_a_channel_is_separated_even_if_the_channel_has_a_slash() {
-        assert_eq!(typed("set", "role=db,state/flag/x=on"), ["role=db", "state/flag/x=on"]);
+    fn a_comma_before_a_path_is_part_of_the_value() {
         for one in ["dirs=log,state/db/,a b=c", "urls=a,state/db?x=1", "accept=a/b,text/xml;q=0.9"] {
             assert_eq!(typed("set", one), [one]);
         }

@@ -10,7 +10,6 @@ use swim_core::{Contact, ENDED_PEERS, LOST_PEERS, Node};
 use swim_driver::ChannelState;
 
 use crate::adapter::Handle;
-use crate::tags::OwnTags;
 use crate::text::abbreviate;
 
 /// Query for the channels with a prefix, which is its payload. The payload of a response is a [`ChannelWrite`].
@@ -34,11 +33,7 @@ const CONFIRM_TIMEOUT: Duration = Duration::from_secs(5);
 const CONFIRM_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Returns the responses to one of the queries above, or `None` for another query.
-pub(super) fn answer(
-    handle: &Handle,
-    tags: &OwnTags,
-    query: &Query,
-) -> Option<Result<Boxed<Record>, String>> {
+pub(super) fn answer(handle: &Handle, query: &Query) -> Option<Result<Boxed<Record>, String>> {
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     let written = match &*query.name {
         LIST => return Some(Ok(list(handle.clone(), text(&query.payload)))),
@@ -50,12 +45,12 @@ pub(super) fn answer(
         }
         SET => {
             let (channel, value) = split_write(&query.payload);
-            tags.write_channel(handle, &channel, Some(value))
+            handle.set_state(&channel, value)
         }
-        REMOVE => tags.write_channel(handle, &text(&query.payload), None),
+        REMOVE => handle.remove_state(&text(&query.payload)),
         _ => return None,
     };
-    Some(written.map(|()| confirmation(handle.clone())))
+    Some(written.map(|()| confirmation(handle.clone())).map_err(|error| error.to_string()))
 }
 
 /// Returns the channel and the value in the payload of [`SET`].

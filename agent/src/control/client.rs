@@ -184,9 +184,9 @@ impl Client {
                 self.start_stream(seq, log_records(&self.agent.feed, level));
             }
             Request::Query(query) => {
-                let Agent { handle, store, locks, overrides, .. } = &*self.agent;
-                let values = stores::read(handle, *store, &query)
-                    .or_else(|| channels::answer(handle, &overrides.tags, &query));
+                let Agent { handle, store, locks, .. } = &*self.agent;
+                let values =
+                    stores::read(handle, *store, &query).or_else(|| channels::answer(handle, &query));
                 match values.or_else(|| self.lock.answer(locks.as_ref().map(|node| &node.locks), &query)) {
                     Some(values) => self.start_stream(seq, values?),
                     None => self.start_stream(seq, answer_records(self.agent.start_query(&query)?)),

@@ -21,7 +21,7 @@ use crate::credentials::Secret;
 use crate::demo::DemoAdapter;
 use crate::demo::messages::{MessageEvent, Recorder, serve};
 use crate::problem::Problem;
-use crate::registers::visible_fact;
+use crate::registers::is_visible;
 
 /// An event of a node.
 pub(crate) struct Observation {
@@ -158,13 +158,12 @@ impl Cluster {
             let Some(running) = self.running.get_mut(&name).filter(|running| running.start == start) else {
                 continue;
             };
-            let before = event.fact.member().and_then(|member| running.roster.get(member.as_str()));
-            let fact = visible_fact(&event.fact, before);
             if let Err(lost) = running.roster.fold(&event) {
                 tracing::warn!(node = %name, %lost, "reading all members again");
                 running.roster = running.handle.with(|talk, _| Roster::of(talk.node()));
             }
-            if let Some(fact) = fact {
+            if is_visible(&event.fact) {
+                let fact = event.fact;
                 let members = running.roster.len();
                 return Some(Observation { at, observer: name, fact, members });
             }

@@ -215,7 +215,7 @@ pub(crate) struct Events {
 impl Default for Events {
     fn default() -> Self {
         // Prometheus needs each counter before its first event, to calculate rates.
-        let reported = Fact::KINDS.iter().filter(|kind| **kind != "listed");
+        let reported = Fact::KINDS.iter().filter(|kind| **kind != "loss_report");
         let counts = reported.chain(&["user", "query"]).map(|kind| (*kind, 0)).collect();
         Self {
             recent: Latest::new(EVENTS_MAX),

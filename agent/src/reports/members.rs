@@ -4,7 +4,7 @@ use swim_core::{Entry, Event, Fact, Node, Roster};
 
 use crate::adapter::NodeAccess;
 use crate::departures::Departures;
-use crate::registers::{end_maintenance_of, visible_fact};
+use crate::registers::{end_maintenance_of, is_visible};
 use crate::reports::Membership;
 
 #[derive(Default)]
@@ -35,7 +35,10 @@ impl MemberReports {
         if let Fact::Joined { member } = &event.fact {
             handle.with(|node, now| end_maintenance_of(node, now, &member.name));
         }
-        let Some(fact) = visible_fact(&event.fact, before.as_ref()) else { return Vec::new() };
+        if !is_visible(&event.fact) {
+            return Vec::new();
+        }
+        let fact = event.fact.clone();
         // A member that has just been removed is reported with its last registers.
         let mut member = of_roster(&self.roster).or(before);
         // An unknown member gets no handler: each new node learns of all earlier bans.

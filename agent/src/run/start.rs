@@ -154,12 +154,7 @@ fn create_node(
         if let Some(Fact::Banned { .. }) = node.ended_by() {
             return Err(explain_ban(&node));
         }
-        if let Some(saved) = &initial.snapshot {
-            if let Some(snapshot) = registers::without_superseded_tags(saved, &node, &wanted) {
-                initial.snapshot = Some(snapshot);
-                node = initial.node().map_err(|error| Problem::failed(error.to_string()))?;
-            }
-        } else {
+        if initial.snapshot.is_none() {
             tags.warn_of_changes_without_state();
         }
         // Before the recording starts: if this fails, the trace of a run that crashed must not be overwritten.
@@ -201,7 +196,7 @@ fn has_other_members(snapshot: &[u8]) -> bool {
         snapshot.records().any(|record| match record {
             Record::Seed(_) => true,
             Record::Claim(claim) => claim.name != own,
-            Record::Register(_) => false,
+            _ => false,
         })
     })
 }

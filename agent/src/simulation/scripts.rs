@@ -11,7 +11,7 @@ use swim_core::{Event, Instant, Node, Roster};
 
 use super::{Hosts, addr, name, seeds};
 use crate::handlers::{member_line, merge_updates};
-use crate::registers::visible_fact;
+use crate::registers::is_visible;
 use crate::reports::{Membership, Report};
 use crate::serf_events::{Coalescer, SerfEvent};
 
@@ -75,9 +75,9 @@ impl Script {
         let entry = |roster: &Roster| event.fact.member().and_then(|name| roster.get(name.as_str()).cloned());
         let before = entry(&self.roster);
         self.roster.fold(event).expect("no event is lost");
-        if let Some(fact) = visible_fact(&event.fact, before.as_ref()) {
+        if is_visible(&event.fact) {
             let member = entry(&self.roster).or(before);
-            self.coalescer.add(&Report::Membership(Membership { fact, member }), now);
+            self.coalescer.add(&Report::Membership(Membership { fact: event.fact.clone(), member }), now);
         }
     }
 

@@ -50,12 +50,6 @@ impl ChannelWrites {
         self.0.borrow_mut().writes.entry(channel.into()).or_default().push(write);
     }
 
-    /// Announces a write to the register of a channel. It has no date, so no order is promised from now on.
-    pub(crate) fn add_legacy(&self, channel: &str, value: Option<&[u8]>) {
-        self.add(Instant::ZERO, channel, value);
-        self.note_wrong_clock();
-    }
-
     /// Announces whether the writer of a channel is an old process, which has started before the scenario.
     pub(crate) fn note_writer(&self, channel: &str, is_old: bool) {
         let mut log = self.0.borrow_mut();

@@ -89,13 +89,13 @@ macro_rules! marks {
     }};
 }
 
-/// [`Fact::KINDS`] without `listed`. It needs a state channel, and the class that must reach all marks has none.
+/// [`Fact::KINDS`] without `loss_report`, which only the adapters deliver.
 const KINDS: [&str; Fact::KINDS.len() - 1] = {
     let mut kinds = [""; Fact::KINDS.len() - 1];
     let mut from = 0;
     let mut to = 0;
     while from < Fact::KINDS.len() {
-        if !matches!(Fact::KINDS[from].as_bytes(), b"listed") {
+        if !matches!(Fact::KINDS[from].as_bytes(), b"loss_report") {
             kinds[to] = Fact::KINDS[from];
             to += 1;
         }

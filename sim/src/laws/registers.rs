@@ -134,10 +134,6 @@ pub(super) fn own_registers_are_sent_soon(
     if unsent.is_empty() {
         return Ok(());
     }
-    // The tombstone of a state channel's register may give its room to another one before it is sent.
-    if let Some(own) = step.own {
-        unsent.retain(|key, _| !is_channel(key) || own.registers.contains_key(key));
-    }
 
     // Datagrams to suspects carry the suspicion, which may leave no room for a register of an owner with a long name. And a
     // member that has not responded yet is only pinged, since it would not accept updates.
@@ -153,10 +149,9 @@ pub(super) fn own_registers_are_sent_soon(
     for message in step.datagrams.iter().flatten().flatten() {
         if let WireMessage::Register { owner, key, .. } = message
             && owner == step.observer
-            && (unsent.remove(key).is_some() || is_channel(key))
+            && unsent.remove(key).is_some()
         {
-            // A large register fills a frame, so each one delays the others by a turn. So do the dozens of channels
-            // that a member has written while it was alone.
+            // A large register fills a frame, so each one delays the others by a turn.
             unsent.values_mut().for_each(|since| *since = (*since + turn).min(step.latest));
         }
     }
@@ -189,11 +184,6 @@ fn changed_keys(step: &NodeStep<'_>) -> Vec<String> {
     };
     let (before, after) = (&before.registers, &after.registers);
     before.keys().chain(after.keys()).filter(|key| before.get(*key) != after.get(*key)).cloned().collect()
-}
-
-/// Returns whether this is the key of a register that stands for a state channel.
-pub(crate) fn is_channel(key: &str) -> bool {
-    key.starts_with("state/")
 }
 
 #[cfg(test)]

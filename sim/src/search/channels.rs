@@ -113,12 +113,6 @@ impl Story<'_> {
         let has_streams = self.firewall != Some(Firewall::OnlyDatagrams);
         let node = NodeId(u32::try_from(self.rng.below(self.count.into())).unwrap_or(0));
         self.value = format!("v{round}");
-        if self.rng.chance(0.2) && has_streams {
-            // That is how earlier releases write. Without a stream, a new member does not learn the age of such a write.
-            self.line(&format!("set {node} state/mode = {}", self.value));
-            self.expect_value("1 min");
-            return self.settle();
-        }
         if self.rng.chance(0.2) {
             self.value = "nothing".into();
         }

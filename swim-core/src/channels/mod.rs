@@ -18,7 +18,6 @@
 //!   records that it has (see [`custody`]).
 //! * **Equal at rest.** Pings carry a checksum of all records (see [`repair`]).
 //! * **A removal is a write.** Its tombstone is kept for [`tombstone`](crate::Config::tombstone).
-//! * **Members without records** read and write registers instead (see [`mirror`]).
 
 mod custody;
 mod repair;
@@ -30,15 +29,13 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use swim_codec::limits::{CHANNEL_NAME_MAX, REGISTER_VALUE_MAX};
-use swim_codec::{Addr, Bucket, Buckets, ChannelRecord, MemberId};
+use swim_codec::{Addr, ChannelRecord};
 
 use crate::context::Context;
-use crate::earlier::mirror;
 use crate::gossip::{Relay, Update};
 use crate::machine::Instant;
-use crate::members::MemberIndex;
 use crate::members::channels::{Age, Merge, Record, RecordIndex};
-use crate::members::registers::{RegisterError, channel_of};
+use crate::members::registers::RegisterError;
 use crate::pace::Urgency;
 use crate::stats::DropReason;
 use crate::timers::Timer;
@@ -57,8 +54,6 @@ pub(crate) struct Channels {
     handoffs: u32,
     /// Time of the last change of a record.
     changed_at: Option<Instant>,
-    /// A member whose tombstone may be a removal, until it is asked whether it has records.
-    doubted: Option<MemberId>,
     repair: Repair,
     custody: Custody,
 }
@@ -71,16 +66,7 @@ pub(crate) enum Standing {
     Leaves,
 }
 
-/// How the register of a channel has arrived.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Carrier {
-    /// In the table of a seed that sends no records, and so no ages.
-    SeedWithoutRecords,
-    Other,
-}
-
 struct OwnWrite {
-    /// The table may have another one for a while: that of a register, whose age is unknown.
     record: Record,
     number: u64,
 }
@@ -93,11 +79,6 @@ impl Channels {
     /// Returns the number of unconfirmed writes that were made no later than this.
     pub(crate) fn count_unconfirmed_until(&self, time: Instant) -> usize {
         self.unconfirmed.values().filter(|own| own.record.age.at <= time).count()
-    }
-
-    /// Returns whether members without records cannot see an unconfirmed write.
-    pub(crate) fn lacks_mirror(&self, cx: &Context) -> bool {
-        self.unconfirmed.values().any(|own| !mirror::exists(cx, &own.record))
     }
 }
 
@@ -134,7 +115,6 @@ impl Channels {
         let known = cx.channels.find(&record.channel).map(|known| (known.stamp, known.age.get(cx.now)));
         record.stamp = stamp::of_write(date(cx), record.age.get(cx.now), known);
         self.adopt(cx, record.clone(), Relay::Forward);
-        mirror::publish(cx, &record);
         self.writes += 1;
         self.handoffs = 0;
         self.unconfirmed.insert(record.channel.clone(), OwnWrite { record, number: self.writes });
@@ -195,37 +175,19 @@ impl Channels {
 
     /// Opens a stream that sends the unconfirmed writes, and receives the records that differ.
     fn dial(&self, cx: &mut Context, to: Addr) {
-        // A member without records takes the registers of this node instead.
-        let mut local = Buckets::default();
-        if !self.unconfirmed.is_empty() {
-            local.insert(Bucket::of(cx.id()));
-        }
-        cx.dial_for_repair(Purpose::Channels { local, writes: self.writes }, to);
+        cx.dial_for_repair(Purpose::Channels { writes: self.writes }, to);
     }
 
     pub(crate) fn unconfirmed_records(&self, cx: &Context) -> Vec<RecordIndex> {
         self.unconfirmed.keys().filter_map(|channel| cx.channels.index_of(channel)).collect()
     }
 
-    /// Records that a member has responded to the writes up to this number. Without records, it has only those that are in
-    /// registers, and its own tombstones are removals.
-    pub(crate) fn on_stream_response(
-        &mut self,
-        cx: &mut Context,
-        member: MemberId,
-        sender: Standing,
-        writes: u64,
-        has_records: bool,
-    ) {
-        let has_arrived =
-            |own: &OwnWrite| own.number <= writes && (has_records || mirror::exists(cx, &own.record));
+    /// Records that a member has responded to the writes up to this number.
+    pub(crate) fn on_stream_response(&mut self, cx: &mut Context, sender: Standing, writes: u64) {
         match sender {
-            Standing::Stays => self.unconfirmed.retain(|_, own| !has_arrived(own)),
+            Standing::Stays => self.unconfirmed.retain(|_, own| own.number > writes),
             // The pause lets this node verify the leave, so that it tries another member.
             Standing::Leaves => cx.bring_forward(Timer::Handoff, cx.config.gossip_interval / 4),
-        }
-        if !has_records {
-            self.apply_removals(cx, member);
         }
     }
 }
@@ -246,78 +208,21 @@ impl Channels {
             return cx.stats.drop(DropReason::Malformed);
         };
         let age = record.age.get(cx.now);
-        // Members forget a tombstone at slightly different times, and would pass it back and forth. A seed sends those
-        // that it keeps because of a register.
+        // Members forget a tombstone at slightly different times, and would pass it back and forth.
         let is_expired = record.value.is_none() && age >= cx.config.tombstone;
         if is_expired && relay == Relay::Forward && cx.channels.find(&record.channel).is_none() {
             return;
         }
-        mirror::recognize_by_record(cx, &record);
         self.adopt(cx, record.clone(), relay);
         self.on_rival(cx, &record, age, sender);
     }
 
-    /// Handles a register of a member that may be a write to a channel.
-    pub(crate) fn on_register(&mut self, cx: &mut Context, owner: MemberIndex, key: &str, carrier: Carrier) {
-        let is_new = channel_of(key).is_some_and(|channel| cx.channels.find(channel).is_none());
-        if let Some(record) = mirror::read(cx, owner, key) {
-            self.on_write_in_register(cx, owner, &record, carrier);
-        }
-        if let Some(remover) = mirror::doubted_remover(cx, owner, key, is_new) {
-            // Not at once: no stream can be opened while the frame of another one is read.
-            self.doubted = Some(remover);
-            cx.timers.set(Timer::Handoff, cx.now);
-        }
-    }
-
-    /// Opens a stream to the owner of a tombstone that may be a removal. The response shows whether it has records.
-    pub(crate) fn ask_doubted(&mut self, cx: &mut Context) {
-        if let Some(member) = self.doubted.take() {
-            self.request(cx, member, true);
-        }
-    }
-
-    fn apply_removals(&mut self, cx: &mut Context, member: MemberId) {
-        let Some(row) = cx.table.find_id(member).and_then(|index| cx.table.get(index)) else { return };
-        for removal in mirror::removals_of(cx, &row) {
-            if stamp::is_plausible(date(cx), removal.stamp) {
-                self.adopt(cx, removal, Relay::Forward);
-            }
-        }
-    }
-
-    fn on_write_in_register(
-        &mut self,
-        cx: &mut Context,
-        owner: MemberIndex,
-        record: &Record,
-        carrier: Carrier,
-    ) {
-        if !stamp::is_plausible(date(cx), record.stamp) {
-            return cx.stats.drop(DropReason::ImplausibleStamp);
-        }
-        // The register itself is gossiped.
-        if !matches!(self.adopt(cx, record.clone(), Relay::Suppress), Merge::Adopted(_)) {
-            return;
-        }
-        if owner == MemberIndex::LOCAL {
-            self.unconfirmed.remove(&record.channel);
-        } else if carrier == Carrier::SeedWithoutRecords {
-            // A register has no age. The seed had it before this node joined, so it counts as older than any own write.
-            self.on_rival(cx, record, Duration::MAX, Standing::Stays);
-        }
-    }
-
-    fn adopt(&mut self, cx: &mut Context, record: Record, relay: Relay) -> Merge {
-        let stamp = record.stamp;
+    fn adopt(&mut self, cx: &mut Context, record: Record, relay: Relay) {
         let urgency = if record.writer == cx.table.local().name { Urgency::OwnWrite } else { Urgency::News };
         let channel = record.channel.clone();
         let spread_for = if relay == Relay::Forward { Duration::ZERO } else { record.age.get(cx.now) };
-        let merged = cx.channels.merge(record);
-        match merged {
+        match cx.channels.merge(record) {
             Merge::Adopted(index) => {
-                // A later write to the register of the channel must win, too.
-                cx.stamp = cx.stamp.max(stamp);
                 self.changed_at = Some(cx.now);
                 cx.channels.record_write(index, cx.now);
                 self.custody.hold(cx, channel, spread_for);
@@ -328,23 +233,14 @@ impl Channels {
             Merge::Full => cx.stats.drop(DropReason::TooManyChannels),
             Merge::Equal | Merge::Outdated => {}
         }
-        merged
     }
 
     /// Forgets the channels that were removed long ago, and the custody of old records.
     pub(crate) fn forget_tombstones(&mut self, cx: &mut Context) {
         self.custody.expire(cx);
-        let expired = cx.channels.removed_before(cx.config.tombstone, cx.now);
-        if expired.is_empty() {
-            return;
-        }
-        // Its value would return with the next member that reads the register.
-        let in_registers = mirror::channels_with_values(cx);
-        for channel in expired {
-            if !in_registers.contains(&*channel) {
-                cx.channels.forget(&channel);
-                self.unconfirmed.remove(&channel);
-            }
+        for channel in cx.channels.removed_before(cx.config.tombstone, cx.now) {
+            cx.channels.forget(&channel);
+            self.unconfirmed.remove(&channel);
         }
     }
 }

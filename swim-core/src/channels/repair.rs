@@ -7,8 +7,7 @@
 //! ```
 //!
 //! What only this node has, the others pull in turn. At rest, few pings have the checksum, and fewer acks have a
-//! coordinate, so channels cost an idle cluster nothing. They are not in the fingerprint, which would then never
-//! equal that of a member without records.
+//! coordinate, so channels cost an idle cluster nothing.
 
 use swim_codec::{Digest, MemberId};
 
@@ -101,7 +100,7 @@ impl Channels {
         }
     }
 
-    pub(super) fn request(&mut self, cx: &mut Context, from: MemberId, by_stream: bool) {
+    fn request(&mut self, cx: &mut Context, from: MemberId, by_stream: bool) {
         let Some(to) = cx.table.find_id(from).filter(|_| !cx.is_leaving()) else { return };
         self.repair.last_request = Some((cx.now, cx.channels.version()));
         if !by_stream {

@@ -18,7 +18,7 @@ use crate::pace::{Changes, Class};
 
 /// Number of state channels with a value, from which a member creates no further one.
 pub const CHANNELS_MAX: usize = 1_024;
-/// Stamps in a millisecond. A write takes the last one; the others are for its [register](crate::earlier::mirror).
+/// Stamps in a millisecond. A write takes the last one. The wire and snapshots have stamps in this unit.
 pub(crate) const PER_MILLISECOND: u64 = 4;
 /// Number of records, with those of removed channels, from which a member creates no further one.
 const CREATED_MAX: usize = 4 * CHANNELS_MAX;
@@ -81,8 +81,7 @@ impl Record {
         })
     }
 
-    /// Earlier releases choose among registers in the same order. The value decides between forged records, so that all
-    /// nodes keep the same one.
+    /// The value decides between forged records, so that all nodes keep the same one.
     pub(crate) fn rank(&self) -> (u64, MemberId, Option<&[u8]>) {
         (self.stamp, self.writer.id(), self.value.as_deref())
     }
@@ -142,7 +141,6 @@ pub(crate) struct ChannelTable {
     values: usize,
     /// Number of adopted records so far.
     version: u64,
-    largest_stamp: u64,
 }
 
 /// Queries.
@@ -153,10 +151,6 @@ impl ChannelTable {
 
     pub(crate) fn version(&self) -> u64 {
         self.version
-    }
-
-    pub(crate) fn largest_stamp(&self) -> u64 {
-        self.largest_stamp
     }
 
     pub(crate) fn index_of(&self, channel: &str) -> Option<RecordIndex> {
@@ -214,7 +208,7 @@ impl ChannelTable {
 impl ChannelTable {
     pub(crate) fn merge(&mut self, offered: Record) -> Merge {
         let hash = offered.hash();
-        let (stamp, has_value) = (offered.stamp, offered.value.is_some());
+        let has_value = offered.value.is_some();
         let known =
             self.index_of(&offered.channel).and_then(|index| Some((index, self.entries.get_mut(index)?)));
         let (index, bucket, replaced_hash) = match known {
@@ -250,7 +244,6 @@ impl ChannelTable {
         self.add_to_sum(bucket, hash.wrapping_sub(replaced_hash));
         self.values += usize::from(has_value);
         self.version += 1;
-        self.largest_stamp = self.largest_stamp.max(stamp);
         Merge::Adopted(index)
     }
 

@@ -1,6 +1,5 @@
 //! Registers: small values that members publish. Only the owner writes them. A few keys have a special meaning.
 
-use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::fmt;
@@ -63,7 +62,7 @@ impl Register {
         (self.stamp, self.value.as_deref())
     }
 
-    /// Orders tombstones for their removal. Those of mirrors can have equal stamps, and all members must keep the same.
+    /// Orders tombstones for their removal. Forged ones can have equal stamps, and all members must keep the same.
     fn age_order(&self) -> (u64, &str) {
         (self.stamp, &self.key)
     }
@@ -72,11 +71,6 @@ impl Register {
     pub(crate) fn bytes(&self) -> usize {
         self.key.len() + self.value.as_ref().map_or(0, |value| value.len())
     }
-
-    /// Returns whether this is a value with the key and the stamp of a mirror.
-    pub(crate) fn resembles_mirror(&self) -> bool {
-        self.value.is_some() && is_mirror_stamp(self.stamp) && channel_of(&self.key).is_some()
-    }
 }
 
 /// Registers of one member in one epoch, sorted by key.
@@ -84,22 +78,10 @@ pub(crate) struct Owned {
     pub(crate) fingerprint: u64,
     places: Vec<RegisterIndex>,
     bytes: usize,
-    /// Set once the member is known to reserve some stamps for mirrors. Releases before 0.6 use all stamps for tags.
-    pub(crate) has_mirrors: bool,
 }
 
 impl Owned {
-    pub(crate) const NONE: Self = Self { fingerprint: 0, places: Vec::new(), bytes: 0, has_mirrors: false };
-
-    /// Returns whether one of these registers only repeats a write to a state channel for earlier releases.
-    pub(crate) fn is_mirror(&self, register: &Register) -> bool {
-        register.resembles_mirror() && (self.has_mirrors || register.owner == MemberIndex::LOCAL)
-    }
-
-    /// Returns whether one of these registers is a tag with the key of a state channel.
-    pub(crate) fn is_channel_tag(&self, register: &Register) -> bool {
-        register.value.is_some() && channel_of(&register.key).is_some() && !self.is_mirror(register)
-    }
+    pub(crate) const NONE: Self = Self { fingerprint: 0, places: Vec::new(), bytes: 0 };
 
     pub(crate) fn places(&self) -> &[RegisterIndex] {
         &self.places
@@ -355,35 +337,8 @@ pub fn is_reserved(key: &str) -> bool {
     key == STORE || !number.is_empty() && number.bytes().all(|byte| byte.is_ascii_digit())
 }
 
-/// The register whose stamp tells members of earlier releases how far the clock of state channels has run. It never has a
-/// value, and its changes are no events. The key is a reserved one, which those members do not show either.
-pub(crate) const CLOCK: &str = "talk/99";
-
-/// The register that a member has while it is lossy. Its value is empty. The key is a reserved one, which members of earlier
-/// releases forward and do not show.
+/// The register that a member has while it is lossy. Its value is empty. The key is a reserved one, so lists omit it.
 pub(crate) const LOSSY: &str = "talk/101";
-
-/// Returns the key of the register that stands for a state channel.
-pub(crate) fn key_of(channel: &str) -> String {
-    ["state/", channel].concat()
-}
-
-/// Returns the state channel that a register stands for.
-pub(crate) fn channel_of(key: &str) -> Option<&str> {
-    key.strip_prefix("state/").filter(|channel| !channel.is_empty())
-}
-
-/// Returns whether a stamp is one of those that `earlier::mirror` reserves for mirrors.
-pub(crate) const fn is_mirror_stamp(stamp: u64) -> bool {
-    stamp % 4 == 1
-}
-
-/// Returns whether lists of a member's registers show this key, however it was written. They omit
-/// [reserved](is_reserved) keys, and show `state/…` only if it was [set as a register](crate::Member::listed_registers).
-#[must_use]
-pub fn is_listed(key: &str) -> bool {
-    !is_reserved(key) && channel_of(key).is_none()
-}
 
 /// Returns the number of topics in a register for messaging.
 pub(crate) fn count_topics(value: Option<&Arc<[u8]>>) -> usize {

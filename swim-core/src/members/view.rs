@@ -86,7 +86,7 @@ impl<'a> Member<'a> {
     /// members got no direct ack. The report clears about two minutes after the loss. If most members are lossy, the fault is in
     /// the network.
     ///
-    /// Always `false` for a member that does not [report its loss](crate::Node::report_loss), such as one before release 0.9.
+    /// Always `false` for a member that does not [report its loss](crate::Node::report_loss).
     #[must_use]
     pub fn is_lossy(&self) -> bool {
         self.register(LOSSY).is_some()
@@ -130,21 +130,17 @@ impl<'a> Member<'a> {
     }
 
     /// Returns all registers, sorted by key.
-    pub fn registers(&self) -> impl Iterator<Item = (&'a str, &'a [u8])> {
-        let places = self.row.registers().places().iter();
-        places.filter_map(|&place| {
-            let register = self.registers.get(place)?;
+    pub fn registers(&self) -> impl Iterator<Item = (&'a str, &'a [u8])> + use<'a> {
+        let registers = self.registers;
+        self.row.registers().places().iter().filter_map(move |&place| {
+            let register = registers.get(place)?;
             Some((&*register.key, register.value.as_deref()?))
         })
     }
 
-    /// Returns the registers that lists show, sorted by key. It omits [reserved](crate::is_reserved) ones, and those in
-    /// which [`set_state`](crate::Node::set_state) repeats a state channel for members of earlier releases.
+    /// Returns the registers that lists show, sorted by key. It omits [reserved](crate::is_reserved) ones.
     pub fn listed_registers(&self) -> impl Iterator<Item = (&'a str, &'a [u8])> + use<'a> {
-        let (owned, registers) = (self.row.registers(), self.registers);
-        let all = owned.places().iter().filter_map(|&place| registers.get(place));
-        all.filter(|register| !is_reserved(&register.key) && !owned.is_mirror(register))
-            .filter_map(|register| Some((&*register.key, register.value.as_deref()?)))
+        self.registers().filter(|(key, _)| !is_reserved(key))
     }
 
     /// Returns an owned copy of the record, without registers.

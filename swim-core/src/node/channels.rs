@@ -4,14 +4,13 @@
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use swim_codec::{Buckets, ChannelMessage, ChannelMessages, Frame, MemberId, Message, Name, Register, State};
+use swim_codec::{Buckets, ChannelMessage, ChannelMessages, Frame, MemberId, Message, Name, State};
 
-use crate::channels::{Carrier, Standing};
-use crate::earlier::mirror::{is_from_register, publish_clock, recognize_by_register};
+use crate::channels::Standing;
 use crate::gossip::Relay;
 use crate::machine::Instant;
 use crate::members::channels::Channel;
-use crate::members::registers::{RegisterError, channel_of};
+use crate::members::registers::RegisterError;
 use crate::members::view::Member;
 use crate::node::Node;
 use crate::node::commands::JournalInput;
@@ -95,28 +94,10 @@ impl Node {
         Some(&tombstone.writer)
     }
 
-    /// Returns whether a state channel was removed with the register `state/<name>`, and not by
-    /// [`remove_state`](Self::remove_state). Releases before 0.6 have only that way.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn is_channel_removed_by_register(&self, name: &str) -> bool {
-        let tombstone = self.cx.channels.find(name).filter(|record| record.value.is_none());
-        tombstone.is_some_and(|record| is_from_register(&self.cx, record))
-    }
-
     /// Returns a number that rises with each change of a state channel. Such changes are no events.
     #[must_use]
     pub fn channels_version(&self) -> u64 {
         self.cx.channels.version()
-    }
-
-    /// Returns whether a register of this node only repeats a state channel for members of earlier releases. Such a
-    /// register gives its room to any other that is [set](Self::set).
-    #[doc(hidden)]
-    #[must_use]
-    pub fn is_mirror(&self, key: &str) -> bool {
-        let owned = self.cx.table.local().registers();
-        self.cx.registers.find(owned, key).is_some_and(|register| owned.is_mirror(register))
     }
 
     /// Returns the number of state channels that this node has written, and that no other member is known to have.
@@ -141,28 +122,7 @@ impl Node {
 
 // Received messages.
 impl Node {
-    /// Handles a register that another member sends.
-    pub(super) fn on_register(
-        &mut self,
-        frame: &Frame<'_>,
-        register: &Register<'_>,
-        relay: Relay,
-        carrier: Carrier,
-    ) {
-        recognize_by_register(&mut self.cx, register, frame);
-        let sender = frame.header.sender;
-        if let Some(owner) = self.refutation.on_register(&mut self.cx, sender, register, relay) {
-            self.sync.on_full_owner(&mut self.cx, owner);
-        }
-        if channel_of(register.key).is_some()
-            && let Some(owner) = self.cx.table.find(register.owner)
-        {
-            self.channels.on_register(&mut self.cx, owner, register.key, carrier);
-        }
-    }
-
-    /// Handles the records in a frame, before its registers, which have no age. Returns whether it has other messages
-    /// about channels.
+    /// Handles the records in a frame. Returns whether it has other messages about channels.
     #[inline]
     pub(super) fn on_channel_records(&mut self, frame: &Frame<'_>, relay: Relay) -> bool {
         let mut has_others = false;
@@ -266,7 +226,7 @@ impl Node {
 
     /// Adds what concerns channels to a response. `differing` is set if the request had a digest.
     pub(super) fn with_channel_response(
-        &mut self,
+        &self,
         is_join: bool,
         differing: Option<Buckets>,
         mut writing: Writing,
@@ -277,11 +237,7 @@ impl Node {
         }
         writing.channels = match differing {
             Some(buckets) => self.cx.channels.in_buckets(buckets),
-            None if is_join => {
-                // The new member may take no records, and the writers with their registers may be gone.
-                publish_clock(&mut self.cx);
-                self.cx.channels.in_buckets(Buckets::ALL)
-            }
+            None if is_join => self.cx.channels.in_buckets(Buckets::ALL),
             None => Vec::new(),
         };
         writing

@@ -4,18 +4,15 @@
 use alloc::string::String;
 use core::time::Duration;
 
-use swim_codec::limits::REGISTER_VALUE_MAX;
 use swim_codec::{Addr, Ban, BanOutcome, KeyId, Keyring, MemberId};
 
-use crate::channels::Carrier;
 use crate::config::{Config, ConfigError, validate_addr};
 use crate::context::Lifecycle;
-use crate::earlier::mirror::{avoid_reserved_stamps, make_room, withdraw_outdated_tag};
 use crate::event::{Event, JoinFailure};
 use crate::gossip::Relay;
 use crate::machine::{Instant, Machine, StreamId, StreamInput, Transmit};
 use crate::members::MemberIndex;
-use crate::members::registers::{LOSSY, Register, RegisterError, key_of, validate};
+use crate::members::registers::{LOSSY, Register, RegisterError, validate};
 use crate::node::Node;
 use crate::node::handoff::HANDOFF_TIME;
 use crate::node::metrics::Metrics;
@@ -113,8 +110,6 @@ impl Node {
 impl Node {
     /// Sets a register of this node, which every member can read. Nothing is sent if it has this value already.
     ///
-    /// A key `state/<channel>` is listed like any other, and also writes to that [state channel](Self::set_state).
-    ///
     /// # Errors
     ///
     /// [`RegisterError`] names the limit that the key, the value or all registers together would exceed.
@@ -125,9 +120,6 @@ impl Node {
     }
 
     /// Removes a register of this node, if it exists.
-    ///
-    /// A key `state/<channel>` also removes that state channel, unless it was [set](Self::set) as a register and another
-    /// member has written the channel since.
     ///
     /// # Errors
     ///
@@ -149,26 +141,18 @@ impl Node {
         self.advance(now);
         validate(key, value)?;
         self.check_writable()?;
-        if value.is_some() && self.local().register(key) == value && !self.is_mirror(key) {
-            return Ok(());
-        }
-        if value.is_none() && withdraw_outdated_tag(&mut self.cx, key) {
+        if value.is_some() && self.local().register(key) == value {
             return Ok(());
         }
         let stamp = self.cx.stamp.saturating_add(1);
-        let mut register =
+        let register =
             Register { owner: MemberIndex::LOCAL, key: key.into(), stamp, value: value.map(Into::into) };
-        avoid_reserved_stamps(&mut register);
-        while let Err(error) = self.cx.merge_register(register.clone(), Relay::Forward) {
-            if make_room(&mut self.cx, &register) {
-                continue;
-            }
+        if let Err(error) = self.cx.merge_register(register.clone(), Relay::Forward) {
             // The limits belong to the application, so the report of packet loss gives up its room.
             let has_made_room = key != LOSSY && self.withdraw_loss_report_for(&register);
             return if has_made_room { self.write_register(now, key, value) } else { Err(error) };
         }
-        self.cx.stamp = register.stamp;
-        self.channels.on_register(&mut self.cx, MemberIndex::LOCAL, key, Carrier::Other);
+        self.cx.stamp = stamp;
         Ok(())
     }
 
@@ -338,30 +322,16 @@ pub trait Membership: Machine<Event = Event> {
     }
 }
 
-/// A machine whose application can write registers.
+/// A machine whose application can write registers and state channels.
 pub trait SetRegisters {
     /// [`Node::set`].
     fn set(&mut self, now: Instant, key: &str, value: &[u8]) -> Result<(), RegisterError>;
     /// [`Node::remove`].
     fn remove(&mut self, now: Instant, key: &str) -> Result<(), RegisterError>;
-    /// [`Node::set_state`]. The default implementation sets the register `state/<channel>`, as earlier releases do. That
-    /// write takes room from other registers, and wins only over the values that the node knows.
-    fn set_state(&mut self, now: Instant, channel: &str, value: &[u8]) -> Result<(), RegisterError> {
-        let key = key_of(channel);
-        if value.len() <= REGISTER_VALUE_MAX {
-            // A register that has this value already would not be written.
-            self.remove(now, &key)?;
-        }
-        self.set(now, &key, value)
-    }
-    /// [`Node::remove_state`]. The default implementation sets and removes the register `state/<channel>`.
-    fn remove_state(&mut self, now: Instant, channel: &str) -> Result<(), RegisterError> {
-        let key = key_of(channel);
-        // A register that is empty already would not be written, and only the last writer removes the channel.
-        self.remove(now, &key)?;
-        self.set(now, &key, b"")?;
-        self.remove(now, &key)
-    }
+    /// [`Node::set_state`].
+    fn set_state(&mut self, now: Instant, channel: &str, value: &[u8]) -> Result<(), RegisterError>;
+    /// [`Node::remove_state`].
+    fn remove_state(&mut self, now: Instant, channel: &str) -> Result<(), RegisterError>;
 }
 
 impl Membership for Node {

@@ -187,10 +187,6 @@ impl Node {
             LOST_PEERS.into()
         } else if self.cx.table.others().is_empty() {
             format!("{}", self.join_error())
-        } else if self.channels.lacks_mirror(&self.cx) {
-            "check the network, or allow more time. Members before 0.6 take only the channels that fit the registers of their \
-             writer"
-                .into()
         } else {
             "check the network, or allow more time".into()
         };

@@ -7,7 +7,6 @@ use swim_codec::Addr;
 
 use crate::context::Context;
 use crate::detector::loss::{Host, LossMeter};
-use crate::earlier::mirror::own_values;
 use crate::members::MemberIndex;
 use crate::members::registers::{LOSSY, Register};
 use crate::members::view::Member;
@@ -73,12 +72,12 @@ impl Node {
 
     /// Withdraws the report if an own register fits without it. Returns whether it has.
     pub(super) fn withdraw_loss_report_for(&mut self, new: &Register) -> bool {
-        // Tombstones and mirrors give up their room, too.
+        // Tombstones give up their room, too.
         let (mut count, mut bytes) = (1, new.bytes());
-        for register in own_values(&self.cx) {
-            if register.key != new.key && *register.key != *LOSSY && !register.resembles_mirror() {
+        for (key, value) in self.local().registers() {
+            if *key != *new.key && key != LOSSY {
                 count += 1;
-                bytes += register.bytes();
+                bytes += key.len() + value.len();
             }
         }
         count <= REGISTERS_MAX && bytes <= REGISTER_BYTES_MAX && self.set_loss_report(false)

@@ -276,10 +276,7 @@ impl Node {
             // The search takes a step after each timer.
             Timer::Search => {}
             Timer::Leave => self.on_leave_timeout(),
-            Timer::Handoff => {
-                self.channels.ask_doubted(&mut self.cx);
-                self.on_handoff_timeout();
-            }
+            Timer::Handoff => self.on_handoff_timeout(),
             Timer::Heal => {
                 self.sync.on_heal_interval(&mut self.cx);
                 self.channels.forget_tombstones(&mut self.cx);

@@ -5,7 +5,6 @@ use swim_codec::{
     OpenError, Status,
 };
 
-use crate::channels::Carrier;
 use crate::event::Fact;
 use crate::gossip::Relay;
 use crate::members::row::{Precedence, Source};
@@ -159,9 +158,20 @@ impl Node {
         if has_registers {
             for message in frame.messages() {
                 if let Ok(Message::Register(register)) = message {
-                    self.on_register(frame, &register, Relay::Forward, Carrier::Other);
+                    self.on_register(frame.header.sender, &register, Relay::Forward);
                 }
             }
+        }
+    }
+
+    pub(super) fn on_register(
+        &mut self,
+        sender: MemberId,
+        register: &swim_codec::Register<'_>,
+        relay: Relay,
+    ) {
+        if let Some(owner) = self.refutation.on_register(&mut self.cx, sender, register, relay) {
+            self.sync.on_full_owner(&mut self.cx, owner);
         }
     }
 

@@ -5,19 +5,19 @@ use alloc::vec::Vec;
 use core::fmt;
 
 use swim_codec::{
-    AddrRef, Claim, Epoch, Keyring, MemberId, Name, Origin, Proof, Record, Snapshot, SnapshotError,
-    SnapshotWriter, State, Status,
+    AddrRef, ChannelRecord, Claim, Epoch, Keyring, MemberId, Name, Origin, Proof, Record, Snapshot,
+    SnapshotError, SnapshotWriter, State, Status,
 };
 
-use crate::channels::{Carrier, Standing};
+use crate::channels::Standing;
 use crate::config::{Config, ConfigError, Local};
 use crate::contact::Absence;
 use crate::context::all_bans;
-use crate::earlier::mirror::{avoid_reserved_stamps, is_saved_mirror, publish_clock};
 use crate::event::Fact;
 use crate::gossip::Relay;
 use crate::machine::Instant;
 use crate::members::MemberIndex;
+use crate::members::channels::PER_MILLISECOND;
 use crate::members::departed::ADDRESSES_MAX;
 use crate::members::missing::{Cause, MissingMember};
 use crate::members::registers::{LOSSY, Register, RegisterError, message_of};
@@ -27,8 +27,8 @@ use crate::timers::Timer;
 
 /// What a node knows about a member of its snapshot.
 ///
-/// For a dead member, it is stored as the accuser, which no release restores. So the format is the same for all of them. An
-/// earlier release did not record which failed members had exited or were dismissed, and expected none of them. They count as gone.
+/// For a dead member, it is stored as the accuser, which is not restored otherwise. A file that does not use these accusers
+/// has only dead members that count as gone.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Saved {
     /// It was live when the node last heard any member. If it is dead, its accuser is [`NOBODY`].
@@ -99,6 +99,7 @@ impl Node {
         let mut write = |record: &Record<'_>| {
             let _is_within_limits = writer.push(record);
         };
+        write(&Record::PlainTags);
         for (addr, _) in self.sync.seeds() {
             write(&Record::Seed(addr.as_ref()));
         }
@@ -110,7 +111,7 @@ impl Node {
             };
             write(&saved.record(claim_of(&row), row.id));
             for &place in row.registers().places() {
-                // A restarted node measures again, and one of an earlier release would never end the report.
+                // A restarted node measures again.
                 let register = self.cx.registers.get(place).filter(|register| *register.key != *LOSSY);
                 if let Some(message) = register.and_then(|register| message_of(register, &self.cx.table)) {
                     write(&Record::Register(message));
@@ -253,7 +254,7 @@ impl Node {
                         member.add_register(&register);
                     }
                 }
-                Record::Claim(_) | Record::Seed(_) => {}
+                _ => {}
             }
         }
     }
@@ -279,30 +280,45 @@ impl Node {
         for record in snapshot.channels() {
             self.channels.on_record(&mut self.cx, &record, Relay::Suppress, Standing::Stays);
         }
-        let mut has_mirrors = false;
+        let has_plain_tags = snapshot.records().any(|record| record == Record::PlainTags);
         for record in snapshot.records() {
-            if let Record::Register(known) = record
-                && known.owner == snapshot.origin.name
-                && known.value.is_some()
+            if let Record::Register(saved) = record
+                && saved.owner == snapshot.origin.name
+                && saved.value.is_some()
+                && (has_plain_tags || self.migrate_register(&saved))
             {
-                let (key, value) = (known.key.into(), known.value.map(Into::into));
-                let stamp = known.stamp.min(STAMP_FOLLOWED_MAX);
-                let mut register = Register { owner: MemberIndex::LOCAL, key, stamp, value };
-                if is_saved_mirror(&self.cx, &register) {
-                    has_mirrors = true;
-                } else {
-                    avoid_reserved_stamps(&mut register);
-                }
-                self.cx.stamp = self.cx.stamp.max(register.stamp);
-                self.cx.merge_register(register, Relay::Forward)?;
-                self.channels.on_register(&mut self.cx, MemberIndex::LOCAL, known.key, Carrier::Other);
+                let (key, value) = (saved.key.into(), saved.value.map(Into::into));
+                let stamp = saved.stamp.min(STAMP_FOLLOWED_MAX);
+                self.cx.stamp = self.cx.stamp.max(stamp);
+                self.cx.merge_register(
+                    Register { owner: MemberIndex::LOCAL, key, stamp, value },
+                    Relay::Forward,
+                )?;
             }
         }
-        if has_mirrors {
-            // Otherwise the members would list those as tags whose channels have a later write.
-            publish_clock(&mut self.cx);
-        }
         Ok(())
+    }
+
+    /// Reads an own register of a snapshot without [`Record::PlainTags`]. Returns whether it is a tag.
+    ///
+    /// There, `state/<channel>` is also a write to that channel. It is either a tag, or a *mirror*: the copy of a record, with
+    /// a stamp that tags avoided.
+    fn migrate_register(&mut self, saved: &swim_codec::Register<'_>) -> bool {
+        /// Distance between the stamps of a record and its mirror.
+        const BELOW: u64 = 2;
+
+        let Some(channel) = saved.key.strip_prefix("state/").filter(|channel| !channel.is_empty()) else {
+            return true;
+        };
+        if let Some(record) = self.cx.channels.find(channel) {
+            let is_mirror = saved.stamp % PER_MILLISECOND == PER_MILLISECOND - 1 - BELOW
+                && record.stamp >= saved.stamp.saturating_add(BELOW);
+            return !is_mirror;
+        }
+        // The oldest files have no records, so the register is all that they have of the channel.
+        let record = ChannelRecord::new(channel, saved.owner, saved.stamp, 0, saved.value);
+        self.channels.on_record(&mut self.cx, &record, Relay::Suppress, Standing::Stays);
+        true
     }
 }
 
@@ -313,7 +329,7 @@ fn known_addrs<'a>(snapshot: &Snapshot<'a>) -> impl Iterator<Item = AddrRef<'a>>
         snapshot.records().filter_map(move |record| match record {
             Record::Seed(addr) => (!has_left).then_some(addr),
             Record::Claim(claim) => ((claim.status.state() == State::Left) == has_left).then_some(claim.addr),
-            Record::Register(_) => None,
+            _ => None,
         })
     };
     known(false).chain(known(true))

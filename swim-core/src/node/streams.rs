@@ -3,9 +3,7 @@
 
 use swim_codec::{Addr, Buckets, Frame, Header, LinkMessage, LinkMessages, Message, Proof, Proofs};
 
-use crate::channels::Carrier;
 use crate::detector::watch::WatchState;
-use crate::earlier::has_records;
 use crate::event::JoinFailure;
 use crate::gossip::Relay;
 use crate::limits::Inbound;
@@ -200,15 +198,9 @@ impl Node {
                     Purpose::Repair { .. } | Purpose::Restore | Purpose::Pull => {
                         self.sync.on_repaired(&mut self.cx, member, referrals);
                     }
-                    Purpose::Channels { writes, .. } => {
+                    Purpose::Channels { writes } => {
                         let sender = self.standing_of(member);
-                        self.channels.on_stream_response(
-                            &mut self.cx,
-                            member,
-                            sender,
-                            writes,
-                            has_records(checksum),
-                        );
+                        self.channels.on_stream_response(&mut self.cx, sender, writes);
                     }
                     // A leaving node accepts the leave of another one at once.
                     Purpose::HandOn { .. } if self.cx.is_live(member) => self.channels.end_custody(),
@@ -439,16 +431,6 @@ impl Node {
             _ => Relay::Forward,
         };
         let compares_channels = self.on_channel_records(frame, relay);
-        // A seed with records opens with their checksum. If it then sends a register without its record, it has learned
-        // that register during this response.
-        let carrier = match phase {
-            Phase::AwaitingResponse { purpose: Purpose::Join { .. }, checksum, .. }
-                if !has_records(*checksum) && !compares_channels =>
-            {
-                Carrier::SeedWithoutRecords
-            }
-            _ => Carrier::Other,
-        };
         for message in frame.messages().skip(handshake_messages) {
             let Ok(message) = message else { return self.reject(DropReason::Malformed) };
             match (message, &mut *phase) {
@@ -456,7 +438,7 @@ impl Node {
                 (Message::Claim(claim), _) => {
                     self.on_claim(sender, &claim, relay, Source::Relayed);
                 }
-                (Message::Register(register), _) => self.on_register(frame, &register, relay, carrier),
+                (Message::Register(register), _) => self.on_register(sender, &register, relay),
                 (Message::Sync(_), Phase::AwaitingRequest(request @ Request::None)) => {
                     *request = Request::Records { sums: None, channels: None };
                 }

@@ -224,9 +224,8 @@ impl Writing {
                 (Opening::SyncAndWant(bucket), bucket)
             }
             Purpose::Pull => (Opening::SyncAndWant(Buckets::ALL), Buckets::default()),
-            Purpose::Leave { local } | Purpose::Channels { local, .. } => {
-                (Opening::SyncAndWant(Buckets::default()), local)
-            }
+            Purpose::Leave { local } => (Opening::SyncAndWant(Buckets::default()), local),
+            Purpose::Channels { .. } => (Opening::SyncAndWant(Buckets::default()), Buckets::default()),
             Purpose::HandOn { local, .. } => (Opening::SyncAndWant(Buckets::ALL), local),
             Purpose::Watch { keepalive_ms, .. } => (Opening::Watch { keepalive_ms }, Buckets::default()),
             Purpose::Probe { nonce, .. } => (Opening::Ping(nonce), Buckets::default()),
@@ -259,8 +258,6 @@ pub(crate) enum Purpose {
     },
     /// Sends unconfirmed writes to state channels, and receives the records that differ.
     Channels {
-        /// The bucket of this node, if there are such writes.
-        local: Buckets,
         /// Number of the last own write.
         writes: u64,
     },

@@ -1,11 +1,11 @@
 //! State channels: their limits, removals, bad input, and the leave of a writer. Class c of the simulator searches for
 //! violations of their laws.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use proptest::prelude::*;
-use swim_codec::{ChannelMessage, ChannelRecord, Origin, Record, Register, SnapshotWriter};
+use swim_codec::{ChannelMessage, ChannelRecord, Origin, Record, Register, SnapshotWriter, Status};
 use swim_core::{
     CHANNELS_MAX, Config, DropReason, Event, Fact, Incarnation, Membership as _, Name, Node, RegisterError,
     Roster, State,
@@ -56,76 +56,126 @@ fn apply(roster: &mut Roster, fact: &Fact) {
     roster.fold(&Event { version: roster.version() + 1, fact: fact.clone() }).expect("the next event");
 }
 
+/// Restores m2 from a snapshot without [`Record::PlainTags`] that has the tag `state/mode`, and lets it join m1.
+fn restore_tag(stamp: u64, channel: Option<ChannelRecord<'_>>) -> World {
+    let (mut saved, epoch) = (Vec::new(), to_epoch(1));
+    let origin = Origin { cluster: cluster(), name: "m2", epoch, incarnation: Incarnation::default(), stamp };
+    let mut writer = SnapshotWriter::new(&origin, &mut saved).expect("a valid name");
+    let tag = Register { owner: "m2", epoch, key: "state/mode", stamp, value: Some(b"saved") };
+    assert!(writer.push(&Record::Register(tag)));
+    assert!(channel.is_none_or(|record| writer.push_channel(&record)));
+    writer.finish();
+    let mut world = World::joined(1);
+    world.restore(2, 2, 10, &saved);
+    world.join(2, 1);
+    world.pass(15 * SECOND);
+    world
+}
+
+#[track_caller]
+fn assert_all_list(world: &World, member: &str, tags: &[(&str, &str)]) {
+    let tags = tags.iter().map(|&(key, value)| (key.into(), value.into())).collect();
+    for (port, node) in &world.nodes {
+        assert_eq!(listed(&Roster::of(node), member), tags, "at {port}");
+    }
+}
+
 #[test]
-fn a_tag_of_an_earlier_release_is_listed_with_any_stamp_also_after_a_write_to_its_channel() {
+fn a_snapshot_that_has_a_channel_only_as_a_register_keeps_the_tag_and_the_channel() {
     for stamp in 1..5 {
-        let (mut lab, [bob, carol]) = Lab::among(["bob", "carol"]);
-        lab.receive(bob, &[bob.register("state/health", stamp, Some(b"ok"))]);
-        receive(&mut lab, carol, "health", 7, Some(b"ok"));
-        assert_eq!(listed(&Roster::of(&lab.node), "bob")["state/health"], "ok", "stamp {stamp}");
+        let world = restore_tag(stamp, None);
+        assert_all_list(&world, "m2", &[("state/mode", "saved")]);
+        assert_all_read(&world, "mode", Some("saved"));
     }
 }
 
 #[test]
-fn a_tag_in_a_snapshot_of_an_earlier_release_is_listed_with_any_stamp() {
-    for stamp in 1..5 {
-        let (mut saved, epoch) = (Vec::new(), to_epoch(1));
-        let origin =
-            Origin { cluster: cluster(), name: "m2", epoch, incarnation: Incarnation::default(), stamp };
-        let mut writer = SnapshotWriter::new(&origin, &mut saved).expect("a valid name");
-        let tag = Register { owner: "m2", epoch, key: "state/health", stamp, value: Some(b"ok") };
-        assert!(writer.push(&Record::Register(tag)));
-        writer.finish();
-        let mut world = World::joined(1);
-        world.restore(2, 2, 10, &saved);
-        world.join(2, 1);
-        write(&mut world, 2, "mode", Some("drain"));
-        world.pass(5 * SECOND);
-        for node in world.nodes.values() {
-            assert_eq!(listed(&Roster::of(node), "m2"), [("state/health".into(), "ok".into())].into());
-        }
+fn the_mirror_of_a_channel_in_a_snapshot_does_not_become_a_tag() {
+    // The mirror of this record, that of one that another member has replaced, and two tags.
+    for (stamp, is_tag) in [(41, false), (37, false), (40, true), (43, true)] {
+        let world = restore_tag(stamp, Some(ChannelRecord::new("mode", "m2", 43, 0, Some(b"saved"))));
+        assert_all_list(&world, "m2", if is_tag { &[("state/mode", "saved")] } else { &[] });
+        assert_all_read(&world, "mode", Some("saved"));
     }
 }
 
 #[test]
-fn the_register_that_repeats_a_channel_leaves_the_list_with_its_record_or_the_clock_of_its_writer() {
-    for has_record in [true, false] {
-        let (mut lab, bob) = (Lab::new(), Puppet::new("bob", 2));
-        lab.join_through(bob, &[bob.alive(0)]);
-        lab.receive(bob, &[bob.register("state/mode", 41, Some(b"drain"))]);
-        match has_record {
-            true => receive(&mut lab, bob, "mode", 43, Some(b"drain")),
-            false => lab.receive(bob, &[bob.register("talk/99", 43, None)]),
+fn a_restart_keeps_a_tag_that_is_named_like_a_channel_with_any_stamp_and_creates_no_channel() {
+    for (earlier_writes, value) in (0..4).flat_map(|count| [(count, None), (count, Some("drain"))]) {
+        let mut world = World::new(Config::lan());
+        world.enter(1, 1, TODAY, 1);
+        // They move the stamp.
+        (0..earlier_writes).for_each(|number| world.set(1, "state/mode", &[number]));
+        world.set(1, "state/mode", b"tag");
+        if value.is_some() {
+            write(&mut world, 1, "mode", value);
         }
-        let mut roster = Roster::new();
-        lab.facts.iter().for_each(|fact| apply(&mut roster, fact));
-        for roster in [roster, Roster::of(&lab.node)] {
-            assert!(roster.get("bob").expect("it has joined").registers.is_empty());
+        let snapshot = world.stop(1).snapshot();
+        world.restore(1, 1, TODAY + DAY, &snapshot);
+        assert_all_list(&world, "m1", &[("state/mode", "tag")]);
+        assert_all_read(&world, "mode", value);
+    }
+}
+
+/// The writer of the state channel `leader`, and its value.
+fn leader(node: &Node) -> Option<(&str, &[u8])> {
+    let (writer, value) = node.state("leader")?;
+    Some((writer.name().as_str(), value))
+}
+
+#[test]
+fn the_value_of_a_state_channel_is_the_last_one_that_any_member_wrote() {
+    let (mut lab, [bob, carol]) = Lab::among(["bob", "carol"]);
+    assert_eq!(leader(&lab.node), None);
+    receive(&mut lab, bob, "leader", 7, Some(b"b"));
+    receive(&mut lab, carol, "leader", 3, Some(b"c"));
+    assert_eq!(leader(&lab.node), Some(("bob", &b"b"[..])));
+    lab.node.set_state(lab.now, "leader", b"n").expect("room");
+    assert_eq!(leader(&lab.node), Some(("node", &b"n"[..])));
+    lab.node.remove_state(lab.now, "leader").expect("room");
+    assert_eq!(leader(&lab.node), None);
+}
+
+#[test]
+fn writes_with_one_stamp_resolve_equally_everywhere() {
+    let (bob, carol) = (Puppet::new("bob", 2), Puppet::new("carol", 3));
+    let [first, second] = [[bob, carol], [carol, bob]].map(|order| {
+        let mut lab = Lab::knowing(&[bob, carol]);
+        for writer in order {
+            receive(&mut lab, writer, "leader", 7, Some(writer.name.as_str().as_bytes()));
         }
+        lab
+    });
+    assert!(leader(&first.node).is_some());
+    assert_eq!(leader(&first.node), leader(&second.node));
+}
+
+#[test]
+fn the_value_of_a_state_channel_stays_after_its_writer_is_forgotten() {
+    for gone in [Status::Dead { by: the_node().id() }, Status::Left] {
+        let (mut lab, [bob]) = Lab::with_settings(|config| config.tombstone = SECOND * 5, ["bob"]);
+        receive(&mut lab, bob, "leader", 7, Some(b"b"));
+        lab.receive(bob, &[bob.claim(0, gone)]);
+        lab.pass(SECOND * 4);
+        assert_eq!(leader(&lab.node), Some(("bob", &b"b"[..])));
+        lab.pass(SECOND * 6);
+        assert!(lab.node.member("bob").is_none());
+        assert_eq!(leader(&lab.node), Some(("bob", &b"b"[..])));
+        assert_eq!(lab.node.state("leader").map(|(writer, _)| writer.state()), Some(State::Left));
+        assert_eq!(lab.node.channel("leader").map(|channel| channel.writer), Some(&bob.name));
     }
 }
 
 #[test]
-fn the_removal_of_a_tag_removes_its_channel_only_if_no_other_member_has_written_that_since() {
-    for (earlier_writes, uses_register) in (0..4).flat_map(|count| [(count, true), (count, false)]) {
-        let mut world = World::joined(3);
-        // They move the stamps.
-        (0..earlier_writes).for_each(|number| world.set(1, "load", &[number]));
-        world.set(1, "state/mode", b"first");
-        world.pass(2 * SECOND);
-        match uses_register {
-            true => world.set(2, "state/mode", b"second"),
-            false => write(&mut world, 2, "mode", Some("second")),
-        }
-        for (port, remaining) in [(1, Some("second")), (2, None)] {
-            world.pass(2 * SECOND);
-            let now = world.now;
-            world.node(port).remove(now, "state/mode").expect("a valid key");
-            world.pass(5 * SECOND);
-            assert_all_read(&world, "mode", remaining);
-            assert_eq!(world.node(3).member("m1").expect("it runs").register("state/mode"), None);
-        }
-    }
+fn a_new_member_gets_the_value_of_a_state_channel_whose_writer_is_dead() {
+    let mut world = World::joined(3);
+    write(&mut world, 2, "leader", Some("two"));
+    world.pass(SECOND * 2);
+    world.leave(2);
+    world.pass(SECOND * 5);
+    world.enter(9, 9, 1, 1);
+    world.pass(SECOND * 20);
+    assert_all_read(&world, "leader", Some("two"));
 }
 
 #[test]
@@ -207,57 +257,6 @@ fn a_removed_value_does_not_return_with_an_old_snapshot_and_its_tombstone_expire
     world.pass(150 * SECOND);
     assert_all_read(&world, "mode", None);
     assert_eq!([1, 2, 3].map(|port| world.node(port).channel_remover("mode").is_some()), [false; 3]);
-}
-
-#[test]
-fn the_register_of_a_running_writer_does_not_bring_back_a_value_that_was_removed_long_ago() {
-    let mut config = Config::lan();
-    config.tombstone = 20 * SECOND;
-    let mut world = World::new(config).with_members(2);
-    world.set(2, "state/mode", b"old");
-    world.pass(2 * SECOND);
-    write(&mut world, 1, "mode", None);
-    world.pass(2 * SECOND);
-    world.stop(1);
-    world.pass(90 * SECOND);
-    world.enter(3, 3, 10, 2);
-    world.pass(30 * SECOND);
-    assert_all_read(&world, "mode", None);
-}
-
-#[test]
-fn a_member_of_an_earlier_release_removes_a_channel_with_any_stamp() {
-    for stamp in 6..10 {
-        let (mut lab, [bob]) = Lab::among(["bob"]);
-        lab.receive(bob, &[bob.register("state/mode", 5, Some(b"old"))]);
-        lab.clear();
-        lab.receive(bob, &[bob.register("state/mode", stamp, None)]);
-        lab.pass(MS);
-        if lab.connects().contains(&bob.addr) {
-            lab.serve(bob, &[]);
-        }
-        assert_eq!(read(&lab.node, "mode"), None, "stamp {stamp}");
-    }
-}
-
-#[test]
-fn a_tombstone_that_makes_room_removes_no_channel_although_its_record_is_late() {
-    let (mut lab, [bob, carol]) = Lab::among(["bob", "carol"]);
-    receive(&mut lab, carol, "mode", 7, Some(b"first"));
-    lab.receive(bob, &[bob.register("state/mode", 42, None)]);
-    assert_eq!(read(&lab.node, "mode").as_deref(), Some("first"));
-    receive(&mut lab, bob, "mode", 43, Some(b"second"));
-    assert_eq!(read(&lab.node, "mode").as_deref(), Some("second"));
-}
-
-#[test]
-fn a_register_that_has_made_room_and_comes_back_removes_no_channel() {
-    for (below, value) in [(2, Some(&b"kept"[..])), (1, None)] {
-        let (mut lab, [bob]) = Lab::among(["bob"]);
-        receive(&mut lab, bob, "mode", 43, Some(b"kept"));
-        lab.receive(bob, &[the_node().register("state/mode", 43 - below, value)]);
-        assert_eq!(read(&lab.node, "mode").as_deref(), Some("kept"), "{value:?}");
-    }
 }
 
 #[test]
@@ -401,11 +400,12 @@ proptest! {
     }
 
     #[test]
-    fn a_register_of_a_channel_is_listed_and_reported_exactly_if_it_was_set_as_a_register(
+    fn a_tag_and_a_channel_of_the_same_name_do_not_affect_each_other(
         steps in prop::collection::vec((1..4_u16, 0..8_u8, 0..2_u8, 0..2_u8), 1..30),
     ) {
         let mut world = World::joined(3);
-        let (mut tags, mut ever) = (BTreeMap::<u16, BTreeMap<String, String>>::new(), BTreeSet::new());
+        let mut tags = BTreeMap::<u16, BTreeMap<String, String>>::new();
+        let mut channels = BTreeMap::new();
         let mut rosters: BTreeMap<_, _> = world.nodes.iter().map(|(&port, node)| (port, Roster::of(node))).collect();
         world.facts.clear();
         for (epoch, (port, action, channel, value)) in (100..).zip(steps) {
@@ -414,8 +414,7 @@ proptest! {
             match action {
                 0 | 1 => {
                     world.set(port, &key, value.as_bytes());
-                    own.insert(key.clone(), value);
-                    ever.insert((port, key));
+                    own.insert(key, value);
                 }
                 2 => {
                     let now = world.now;
@@ -424,7 +423,7 @@ proptest! {
                 }
                 3 => {
                     write(&mut world, port, &channel, None);
-                    own.remove(&key);
+                    channels.remove(&channel);
                 }
                 4 => {
                     let snapshot = world.stop(port).snapshot();
@@ -433,18 +432,15 @@ proptest! {
                 }
                 _ => {
                     write(&mut world, port, &channel, Some(&value));
-                    own.entry(key).and_modify(|tag| *tag = value);
+                    channels.insert(channel, value);
                 }
             }
             world.pass(15 * SECOND);
             for (observer, _, fact) in world.facts.drain(..) {
-                let roster = rosters.get_mut(&observer).expect("a member");
-                apply(roster, &fact);
-                for &owner in tags.keys() {
-                    for key in listed(roster, &format!("m{owner}")).into_keys() {
-                        prop_assert!(ever.contains(&(owner, key)), "{observer} lists a channel: {fact:?}");
-                    }
-                }
+                apply(rosters.get_mut(&observer).expect("a member"), &fact);
+            }
+            for channel in ["0", "1"] {
+                assert_all_read(&world, channel, channels.get(channel).map(String::as_str));
             }
             for (observer, node) in &world.nodes {
                 for (owner, tags) in &tags {
@@ -453,33 +449,6 @@ proptest! {
                     prop_assert_eq!(&listed(&rosters[observer], &owner), tags);
                 }
             }
-        }
-    }
-
-    /// Earlier releases read the register with the largest stamp, and write with a stamp above all that they know.
-    #[test]
-    fn members_that_use_registers_exchange_values_with_the_others(
-        writes in prop::collection::vec((1..4_u16, any::<bool>()), 1..8),
-    ) {
-        let mut world = World::new(Config::lan());
-        (1..4).for_each(|port| world.enter(port, port, TODAY, 1));
-        world.pass(5 * SECOND);
-        for (number, (port, uses_register)) in writes.into_iter().enumerate() {
-            let value = number.to_string();
-            match uses_register {
-                true => world.set(port, "state/mode", value.as_bytes()),
-                false => write(&mut world, port, "mode", Some(&value)),
-            }
-            world.pass(2 * SECOND);
-            assert_all_read(&world, "mode", Some(&value));
-            let saved = world.node(1).snapshot();
-            let snapshot = swim_core::Snapshot::open(&saved).expect("a snapshot");
-            let registers = snapshot.records().filter_map(|record| match record {
-                Record::Register(register) if register.key == "state/mode" => Some(register),
-                _ => None,
-            });
-            let latest = registers.max_by_key(|register| register.stamp).and_then(|register| register.value);
-            prop_assert_eq!(latest, Some(value.as_bytes()));
         }
     }
 }

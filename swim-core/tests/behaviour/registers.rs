@@ -1,7 +1,6 @@
-//! Registers, and their use as state channels, as by earlier releases.
+//! Registers: the tags that each member publishes.
 
 use proptest::prelude::*;
-use swim_codec::Status;
 use swim_core::{DropReason, Fact, REGISTERS_MAX, RegisterError};
 
 use crate::lab::{Lab, Puppet, SECOND, the_node};
@@ -332,11 +331,11 @@ fn removing_a_missing_register_does_nothing() {
 #[test]
 fn a_write_gets_a_larger_stamp_than_those_received_before() {
     let (mut lab, [bob]) = Lab::among(["bob"]);
-    lab.receive(bob, &[bob.register("state/leader", 41, Some(b"bob"))]);
+    lab.receive(bob, &[bob.register("leader", 41, Some(b"bob"))]);
     lab.clear();
-    lab.set("state/leader", b"node");
+    lab.set("leader", b"node");
     lab.pass_with(SECOND, &[bob]);
-    assert_eq!(last_sent(&lab, bob, "state/leader"), Some((42, Some(&b"node"[..]))));
+    assert_eq!(last_sent(&lab, bob, "leader"), Some((42, Some(&b"node"[..]))));
 }
 
 #[test]
@@ -363,74 +362,6 @@ fn a_received_stamp_advances_the_clock_by_a_bounded_step() {
     assert_eq!(stamp(&mut lab, "one"), Some((1 << 40) + 1));
     lab.receive(bob, &[bob.register("other", 1 << 40, Some(b"small"))]);
     assert_eq!(stamp(&mut lab, "two"), Some((1 << 40) + 2));
-}
-
-/// The writer of the state channel `leader`, and its value.
-fn leader(lab: &Lab) -> Option<(String, String)> {
-    let (writer, value) = lab.node.state("leader")?;
-    Some((writer.name().to_string(), String::from_utf8(value.to_vec()).expect("text")))
-}
-
-fn state(writer: &str, value: &str) -> Option<(String, String)> {
-    Some((writer.into(), value.into()))
-}
-
-#[test]
-fn the_value_of_a_state_channel_is_the_last_one_that_any_member_wrote() {
-    let (mut lab, [bob, carol]) = Lab::among(["bob", "carol"]);
-    assert_eq!(leader(&lab), None);
-    lab.receive(bob, &[bob.register("state/leader", 5, Some(b"b"))]);
-    lab.receive(carol, &[carol.register("state/leader", 4, Some(b"c"))]);
-    assert_eq!(leader(&lab), state("bob", "b"));
-    lab.set("state/leader", b"n");
-    assert_eq!(leader(&lab), state("node", "n"));
-    lab.node.remove(lab.now, "state/leader").expect("a valid key");
-    assert_eq!(leader(&lab), None, "its last writer removed it");
-}
-
-#[test]
-fn writes_with_one_stamp_resolve_equally_everywhere() {
-    let (bob, carol) = (Puppet::new("bob", 2), Puppet::new("carol", 3));
-    let mut seen = [[bob, carol], [carol, bob]].map(|order| {
-        let mut lab = Lab::knowing(&[bob, carol]);
-        for writer in order {
-            lab.receive(writer, &[writer.register("state/leader", 5, Some(writer.name.as_str().as_bytes()))]);
-        }
-        leader(&lab)
-    });
-    assert!(seen[0].is_some());
-    assert_eq!(seen[0].take(), seen[1].take());
-}
-
-#[test]
-fn the_value_of_a_state_channel_stays_after_its_writer_is_forgotten() {
-    for gone in [Status::Dead { by: the_node().id() }, Status::Left] {
-        let (mut lab, [bob]) = Lab::with_settings(|config| config.tombstone = SECOND * 5, ["bob"]);
-        lab.receive(bob, &[bob.register("state/leader", 5, Some(b"b"))]);
-        lab.receive(bob, &[bob.claim(0, gone)]);
-        lab.pass(SECOND * 4);
-        assert_eq!(leader(&lab), state("bob", "b"));
-        lab.pass(SECOND * 6);
-        assert!(lab.node.member("bob").is_none());
-        assert_eq!(leader(&lab), state("bob", "b"));
-        assert_eq!(lab.node.state("leader").map(|(writer, _)| writer.state()), Some(swim_core::State::Left));
-        assert_eq!(lab.node.channel("leader").map(|channel| channel.writer), Some(&bob.name));
-    }
-}
-
-#[test]
-fn a_new_member_gets_the_value_of_a_state_channel_whose_writer_is_dead() {
-    let mut world = World::joined(3);
-    world.set(2, "state/leader", b"two");
-    world.pass(SECOND * 2);
-    world.leave(2);
-    world.pass(SECOND * 5);
-    world.enter(9, 9, 1, 1);
-    world.pass(SECOND * 20);
-    for port in [1, 3, 9] {
-        let (_, value) = world.nodes[&port].state("leader").expect("it was written");
-        assert_eq!(value, b"two", "at {port}");
-    }
 }
 
 #[test]

@@ -16,7 +16,7 @@ macro_rules! reexports {
                 MetricKind, Metrics, MissingMember, Mode, Name, Node, Operator, OperatorKey, Origin,
                 PLAIN_MAX, Peer, REGISTERS_MAX, REGISTER_BYTES_MAX, Record, RegisterError, RestoreError,
                 Roster, SeedList, SetRegisters, Snapshot, SnapshotError, SnapshotWriter, State, Stats,
-                StreamId, StreamInput, Suite, Told, Transmit, ZONE, ZONE_MAX, is_listed, is_reserved,
+                StreamId, StreamInput, Suite, Told, Transmit, ZONE, ZONE_MAX, is_reserved,
                 read_zone};
         };
         const _: () = {
@@ -69,8 +69,6 @@ fn a_node_has_its_hidden_methods() {
     let _ = Node::has_lost_peers;
     let _ = Node::doubts_failure_of;
     let _ = Node::time_in_contact;
-    let _ = Node::is_channel_removed_by_register;
-    let _ = Node::is_mirror;
     let _ = Node::unconfirmed_channels_until;
     let _ = Node::watches;
 }

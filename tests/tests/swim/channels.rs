@@ -91,22 +91,18 @@ fn a_node_whose_peer_is_silent_warns_of_its_write_and_one_whose_peer_has_left_do
 }
 
 #[test]
-fn unset_removes_a_tag_and_no_channel_that_was_written_as_one() {
+fn a_tag_that_is_named_like_a_channel_is_only_a_tag() {
     let [alice, bob] = Swim::cluster([("alice", "--plain"), ("bob", "--plain")]);
-    assert!(alice.command("set state/mode=tag").success().stderr.contains("`swim state set`"));
-    assert!(eventually(|| bob.output("state list") == "mode\talice\ttag"));
-    bob.command("state set mode drain").success();
-    assert!(bob.command("unset state/mode").refused(1).contains("`swim state remove mode`"));
+    assert_eq!(alice.command("set state/mode=tag").success().stderr, "");
+    assert!(eventually(|| bob.output("members --json").contains("state/mode")));
+    assert_eq!(bob.output("state list"), "");
 
-    assert!(eventually(|| alice.output("state get mode") == "drain"));
+    alice.command("state set mode drain").success();
+    let tags = alice.command("members --json --name alice").json()["members"][0]["tags"].to_string();
+    assert_eq!(tags, r#"{"state/mode":"tag"}"#);
     assert_eq!(alice.output("unset state/mode"), "removed 1 tag");
     assert!(eventually(|| !bob.output("members --json").contains("state/")));
     assert_eq!([&alice, &bob].map(|node| node.output("state get mode")), ["drain"; 2]);
-    for node in [alice, bob] {
-        let events = node.leave().events();
-        assert!(events.iter().all(|event| event["key"] != "state/mode" || event["name"] == "alice"));
-        assert!(events.iter().all(|event| event["event"] != "listed"));
-    }
 }
 
 #[test]
@@ -119,25 +115,20 @@ fn a_handle_lists_a_register_that_begins_with_state_and_no_channel() {
 }
 
 #[test]
-fn a_watch_of_one_channel_reports_remove_state_and_not_the_removal_of_its_register() {
+fn the_watches_of_a_channel_and_of_a_prefix_report_the_same_removals() {
     let (node, _) = member("swim", "alone", Keyring::plain()).bind("127.0.0.1:0").spawn().expect("a member");
     let mut watches = [node.watch_state("mode"), node.watch_states("mode")];
     let mut removals = || {
         let next = watches.each_mut().map(|watch| watch.next_timeout(std::time::Duration::ZERO));
         next.map(|state| state.map(|state| state.is_removed))
     };
-    for other_writes in 0..4 {
-        node.set_state("mode", "drain").expect("room");
-        assert_eq!(removals(), [Some(false); 2]);
-        // They move the stamp of the removal.
-        (0..other_writes).for_each(|number| node.set("load", [other_writes, number]).expect("room"));
-        node.remove("state/mode").expect("a valid key");
-        assert_eq!((removals(), node.state("mode")), ([None, Some(true)], None));
-        node.set_state("mode", "run").expect("room");
-        assert_eq!(removals(), [Some(false); 2]);
-        node.remove_state("mode").expect("room");
-        assert_eq!(removals(), [Some(true); 2]);
-    }
+    node.set_state("mode", "drain").expect("room");
+    assert_eq!(removals(), [Some(false); 2]);
+    node.set("state/mode", "tag").expect("room");
+    node.remove("state/mode").expect("a valid key");
+    assert_eq!(removals(), [None; 2]);
+    node.remove_state("mode").expect("room");
+    assert_eq!(removals(), [Some(true); 2]);
 }
 
 #[test]
@@ -186,23 +177,16 @@ fn a_watch_of_a_prefix_ends_on_what_the_list_has_however_slowly_it_is_read() {
 }
 
 #[test]
-fn a_restart_without_a_tag_removes_its_channel_only_if_the_tag_has_written_it_last() {
+fn a_restart_without_a_tag_keeps_the_channel_of_that_name() {
     let scratch = Scratch::new();
-    let mut bob = Swim::node("bob", "--plain");
-    let options =
-        format!("--plain --state {} --join {} --set state/rack=7", scratch.path("state"), bob.addr());
-    let dropped = "--set state/mode=normal --set state/same=1 --set state/only=tag";
-    let mut alice = Swim::node("alice", &format!("{options} {dropped}"));
-    alice.wait_for_member("joined", "bob");
+    let options = format!("--plain --state {}", scratch.path("state"));
+    let mut alice = Swim::node("alice", &format!("{options} --set state/mode=tag --set state/only=tag"));
+    alice.addr();
     alice.output("state set mode drain");
-    alice.output("state set same 1");
-    alice.leave();
+    alice.leave().success();
 
     let mut alice = Swim::node("alice", &options);
-    alice.wait_for_member("joined", "bob");
-    let expected = "mode\talice\tdrain\nrack\talice\t7\nsame\talice\t1";
-    assert_eq!(alice.output("state list"), expected);
-    assert!(eventually(|| bob.output("state list") == expected));
-    let tags = || bob.command("members --json --name alice").json()["members"][0]["tags"].to_string();
-    assert!(eventually(|| tags() == r#"{"state/rack":"7"}"#), "{}", tags());
+    alice.addr();
+    assert_eq!(alice.output("state list"), "mode\talice\tdrain");
+    assert!(!alice.output("members --json").contains("state/"));
 }

@@ -256,25 +256,6 @@ fn a_tag_from_a_command_does_not_return_after_the_settings_have_replaced_it() {
 }
 
 #[test]
-fn a_restart_keeps_the_value_of_a_channel_that_was_written_over_its_tag() {
-    let scratch = Scratch::new();
-    let settings = format!("{BASE}state = '{}'", scratch.path("state"));
-    let alice = start(&scratch, &settings);
-    for command in [
-        "set state/mode=normal state/gone=1",
-        "state set mode read-only",
-        "state remove gone",
-        "state set flag on",
-    ] {
-        alice.output(command);
-    }
-    alice.leave().success();
-    let alice = start(&scratch, &settings);
-    assert_eq!(["mode", "flag"].map(|name| alice.output(&format!("state get {name}"))), ["read-only", "on"]);
-    assert_eq!(tags(&alice), json!({"state/mode": "read-only"}));
-}
-
-#[test]
 fn a_tag_can_replace_the_check_of_a_service_and_a_removed_check_leaves_no_tag() {
     let scratch = Scratch::new();
     let base = format!("{BASE}state = '{}'\n", scratch.path("state"));

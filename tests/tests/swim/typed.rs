@@ -146,8 +146,8 @@ fn a_comma_separates_registers_in_a_variable_and_not_in_an_option() {
     let typed = "role=web,zone=a, b";
     let variable = shown(&[("SWIM_SET", typed)], &[]);
     assert_eq!(variable.lines, set(&[("role", "web"), ("zone", "a, b")], "SWIM_SET"));
-    let earlier = shown(&[("SWIM_REGISTERS", "a=1,state/leader=n1")], &[]);
-    assert_eq!(earlier.lines, named("registers", &[("a", "1"), ("state/leader", "n1")], "SWIM_REGISTERS"));
+    let earlier = shown(&[("SWIM_REGISTERS", "a=1,leader=n1")], &[]);
+    assert_eq!(earlier.lines, named("registers", &[("a", "1"), ("leader", "n1")], "SWIM_REGISTERS"));
     let option = shown(&[], &["--set", typed, "--set", "blank= x "]);
     assert_eq!(option.lines, set(&[("blank", " x "), ("role", "web,zone=a, b")], "--set"));
     let warning = "warning: --set: the value of role is 'web,zone=a, b', including the commas. Repeat --set for \
@@ -228,11 +228,10 @@ fn a_node_needs_nothing_but_a_key() {
 }
 
 #[test]
-fn a_service_or_channel_in_a_variable_is_a_tag_of_its_own() {
-    for typed in ["role=web,service/web=80,state/mode=ro", "role=web\r\nservice/web=80\r\nstate/mode=ro\r\n"]
-    {
+fn a_service_in_a_variable_is_a_tag_of_its_own() {
+    for typed in ["role=web,service/web=80", "role=web\r\nservice/web=80\r\n"] {
         let all = shown(&[("SWIM_SET", typed)], &[]);
-        let tags = r#"set = { "role" = "web", "service/web" = "80", "state/mode" = "ro" }  # SWIM_SET"#;
+        let tags = r#"set = { "role" = "web", "service/web" = "80" }  # SWIM_SET"#;
         assert_eq!((all.lines, all.stderr), (vec![tags.to_owned()], String::new()));
     }
     for (value, is_doubtful) in [

@@ -8,7 +8,7 @@ use swim_core::Node;
 
 use super::process::{Lent, Process};
 use super::world::World;
-use super::{MODE, ROLE, Stop};
+use super::{ROLE, Stop};
 use crate::clock::today;
 use crate::commands::check::cluster::ClusterView;
 use crate::config::{Settings, all_settings};
@@ -117,14 +117,6 @@ impl World<'_> {
             expect_equal(&format!("with CRLF, {} is", setting.key), &found, &expected)?;
         }
         Ok(())
-    }
-
-    /// Checks the tag that a command has just set, and its channel.
-    pub(super) fn check_mode(&self, host: usize, value: &str) -> Result<(), String> {
-        let (node, value) = (self.node(host), Some(value.as_bytes()));
-        let tag = node.local().listed_registers().find(|(key, _)| *key == MODE).map(|(_, tag)| tag);
-        expect_equal("the tag is", &tag, &value)?;
-        expect_equal("the channel is", &node.channel("mode").map(|channel| channel.value), &value)
     }
 }
 

@@ -31,7 +31,7 @@ use sim::{Rng, Seed};
 use self::files::{Credentials, Edit, Mistake};
 use self::world::World;
 
-/// The tags that commands and edits change: an ordinary one, that of a channel, and that of a service.
+/// The tags that commands and edits change: an ordinary one, one that is named like a channel, and that of a service.
 const ROLE: &str = "role";
 const MODE: &str = "state/mode";
 const WEB: &str = "service/web";
@@ -293,12 +293,4 @@ fn the_maintenance_of_a_failed_member_covers_only_that_failure() {
 fn a_result_of_a_check_replaces_a_tag_from_a_command_for_good() {
     let [add, remove] = [true, false].map(|has_check| Action::Edit(Edit::Check(has_check)));
     play(&[Action::Set(WEB, Some("8080")), add, remove, Action::Start]);
-}
-
-#[test]
-fn setting_a_tag_again_sets_its_channel_after_the_write_of_another_member() {
-    let set = (0, Action::Set(MODE, Some("normal")));
-    for write in [Some("read-only"), None] {
-        play_steps(vec![set, (1, Action::State(write)), set, set]);
-    }
 }

@@ -55,14 +55,6 @@ impl NodeAccess for Lent<'_> {
         call(self.talk.borrow().node())
     }
 
-    fn write_channel(&self, channel: &str, value: Option<&[u8]>) -> Result<(), String> {
-        let written = self.with(|talk, now| match value {
-            Some(value) => talk.set_state(now, channel, value),
-            None => talk.remove_state(now, channel),
-        });
-        written.map_err(|error| error.to_string())
-    }
-
     /// Each stop saves the state, as a second has passed since the last step.
     fn save_state(&self) {}
 }

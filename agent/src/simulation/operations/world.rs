@@ -12,7 +12,7 @@ use tempfile::TempDir;
 
 use super::files::{Credentials, SettingsFile, key, member, new_folder};
 use super::process::{Lent, Process};
-use super::{Action, MODE, Pace, ROLE, Sequence, Stop};
+use super::{Action, Pace, ROLE, Sequence, Stop};
 use crate::adapter::NodeAccess as _;
 use crate::control::changes;
 use crate::credentials::read_key;
@@ -121,15 +121,14 @@ impl<'a> World<'a> {
                 if key == ROLE {
                     self.hosts[host].role = value.map(Into::into);
                 }
-                if let (MODE, Some(value)) = (key, value) {
-                    self.check_mode(host, value)?;
-                }
                 self.check_restart(host)?;
             }
             (Action::State(value), _) if is_running => {
-                self.with(host, |node, process| {
-                    process.overrides.tags.write_channel(node, "mode", value.map(str::as_bytes))
-                })?;
+                let write = |talk: &mut Talk, now| match value {
+                    Some(value) => talk.set_state(now, "mode", value.as_bytes()),
+                    None => talk.remove_state(now, "mode"),
+                };
+                self.with(host, |node, _| node.with(write)).map_err(|error| error.to_string())?;
                 self.check_restart(host)?;
             }
             (Action::Keys(command, number), _) if is_running => {
@@ -225,8 +224,6 @@ impl<'a> World<'a> {
     fn set_tag(&mut self, host: usize, key: &str, value: Option<&str>) -> Result<(), String> {
         let tags = match value {
             Some(value) => Tags { delete_tags: Vec::new(), tags: [(key.into(), value.into())].into() },
-            // It is refused.
-            None if self.node(host).is_mirror(key) => return Ok(()),
             None => Tags { delete_tags: vec![key.into()], tags: BTreeMap::new() },
         };
         self.with(host, |node, process| changes::set_tags(node, &process.overrides, &tags))

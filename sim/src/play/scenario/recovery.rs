@@ -26,7 +26,6 @@ use super::report;
 use super::verbs::{Fault, MemberFault, Value};
 use crate::engine::fault::{Firewall, Paths};
 use crate::laws::HasNode;
-use crate::laws::registers::is_channel;
 use crate::world::agreement::{Disagreement, Group, Mistake};
 use crate::world::population::HostAddress;
 use crate::world::{EXIT, Participant, World};
@@ -553,7 +552,7 @@ fn known_to<M: HasNode>(cluster: &Cluster<M>, node: NodeId) -> BTreeSet<NodeId> 
     let addrs = snapshot.records().filter_map(|record| match record {
         Record::Seed(addr) => Some(addr),
         Record::Claim(claim) if claim.status.state() != State::Left => Some(claim.addr),
-        Record::Claim(_) | Record::Register(_) => None,
+        _ => None,
     });
     addrs.filter_map(|addr| cluster.machines().at(&addr.to_addr())).collect()
 }
@@ -596,7 +595,7 @@ const CORE: &[Gate] = &[
 const SETTLED_CORE: &[Gate] = &[
     Gate { rule: "L9", bound: core, matters: knows_all },
     Gate { rule: "L9", bound: core, matters: knows_no_others },
-    Gate { rule: "L9", bound: core, matters: has_same_registers_but_loss_reports },
+    Gate { rule: "L9", bound: core, matters: has_same_tags },
     Gate { rule: "equal", bound: core, matters: has_same_channels },
 ];
 
@@ -608,26 +607,22 @@ const CALM: &[Gate] = &[
     Gate { rule: "equal", bound: healing, matters: has_same_channels },
 ];
 
-/// A register may take the room of dozens of mirrors, and of their tombstones, which gossip then does not carry. A member that
-/// still has such a mirror loses it only by anti-entropy with its owner. It repeats a write that all members have.
-///
-/// This gate also covers the reports of packet loss. Members change those at any time, so the bound of an earlier write does
-/// not apply to them.
-const MIRRORS: Gate = Gate { rule: "L7", bound: healing, matters: has_same_registers };
+/// Members change their reports of packet loss at any time, so the bound of an earlier write does not apply to those.
+const LOSS_REPORTS: Gate = Gate { rule: "L7", bound: healing, matters: has_same_registers };
 
 /// A node has set a register.
 const UPDATE: &[Gate] = &[
     Gate { rule: "L7", bound: dissemination, matters: has_same_tags },
-    MIRRORS,
+    LOSS_REPORTS,
     Gate { rule: "L7", bound: dissemination, matters: knows_all },
 ];
 
 /// A node has set a register while a few datagrams are lost.
 const SPREAD: &[Gate] =
-    &[Gate { rule: "L2", bound: lossy_dissemination, matters: has_same_registers_but_loss_reports }, MIRRORS];
+    &[Gate { rule: "L2", bound: lossy_dissemination, matters: has_same_tags }, LOSS_REPORTS];
 
 /// Some nodes have set many registers at once.
-const STORM: &[Gate] = &[Gate { rule: "L8", bound: storm, matters: has_same_tags }, MIRRORS];
+const STORM: &[Gate] = &[Gate { rule: "L8", bound: storm, matters: has_same_tags }, LOSS_REPORTS];
 
 /// A node reaches the others only through one of them.
 const PARTLY_REACHABLE: &[Gate] = &[Gate { rule: "L10", bound: dissemination, matters: has_met_all }];
@@ -653,14 +648,8 @@ fn has_same_registers(mistake: &Mistake) -> bool {
     matches!(mistake, Mistake::Unknown | Mistake::Register(_))
 }
 
-fn has_same_registers_but_loss_reports(mistake: &Mistake) -> bool {
-    has_same_registers(mistake) && !matches!(mistake, Mistake::Register(key) if key == LOSSY)
-}
-
-/// Leaves out the registers of state channels, and the reports of packet loss.
 fn has_same_tags(mistake: &Mistake) -> bool {
-    has_same_registers_but_loss_reports(mistake)
-        && !matches!(mistake, Mistake::Register(key) if is_channel(key))
+    has_same_registers(mistake) && !matches!(mistake, Mistake::Register(key) if key == LOSSY)
 }
 
 fn has_same_channels(mistake: &Mistake) -> bool {

@@ -521,19 +521,12 @@ impl MemberFault {
             Self::Jobs { count, every } => world.start_jobs(*count, *every)?,
             Self::Set { node, key, value } => {
                 let values = value.bytes(world.cluster.now().as_nanos());
-                // That is how earlier releases write to a state channel.
-                if let Some(channel) = key.strip_prefix("state/") {
-                    values.iter().for_each(|value| world.channel_writes.add_legacy(channel, Some(value)));
-                }
                 let set = |machine: &mut M, now| {
                     values.iter().try_for_each(|value| machine.member().set(now, key, value))
                 };
                 world.command(*node, set)?.map_err(|error| format!("{node} refuses: {error}"))?;
             }
             Self::Remove { node, key } => {
-                if let Some(channel) = key.strip_prefix("state/") {
-                    world.channel_writes.add_legacy(channel, None);
-                }
                 let removed = world.command(*node, |machine, now| machine.member().remove(now, key))?;
                 removed.map_err(|error| format!("{node} refuses: {error}"))?;
             }
