@@ -111,7 +111,6 @@ pub use sim::{
 };
 // Hidden, because few applications need them. Releases have exported these names, so they stay; the list does not grow.
 #[doc(hidden)]
-#[allow(deprecated, reason = "former names stay available")]
 pub use swim_core::{
     AcceptedLink, Ban, BanOutcome, Bound, BrokenLink, CHANNEL_NAME_MAX, CHANNELS_MAX, Channel, Checked,
     ClusterId, ConfigError, Contact, Coordinate, Document, ENDED_PEERS, Epoch, Histogram, IDENTITY, Identity,
@@ -119,7 +118,7 @@ pub use swim_core::{
     KeyFingerprint, KeyId, Keyring, KeyringError, LOST_PEERS, Load, Local, Lost, Machine, Member, MemberId,
     Members, Membership, MetricKind, Metrics, MissingMember, Mode, Operator, OperatorKey, Origin, PLAIN_MAX,
     REGISTER_BYTES_MAX, REGISTERS_MAX, Record, RegisterError, RestoreError, SeedList, SetRegisters, Snapshot,
-    SnapshotError, SnapshotWriter, StreamId, StreamInput, Suite, Told, Transmit, ZONE, ZONE_MAX, is_reserved,
+    SnapshotError, SnapshotWriter, StreamId, StreamInput, Suite, Transmit, ZONE, ZONE_MAX, is_reserved,
     read_zone,
 };
 pub use swim_core::{
@@ -143,24 +142,14 @@ pub mod talk {
     };
     // Hidden, because few applications need them. Releases have exported these names, so they stay; the lists do not grow.
     #[doc(hidden)]
-    #[allow(deprecated, reason = "former names stay available")]
-    pub use swim_driver::talk::{Answered, Answers, Replies, TypedReply, options};
+    pub use swim_driver::talk::options;
     #[doc(hidden)]
-    #[allow(
-        unused_imports,
-        unreachable_pub,
-        reason = "the features of swim-talk decide what it contains"
-    )]
-    pub use swim_talk::optional::*;
-    #[doc(hidden)]
-    #[allow(deprecated, reason = "former names stay available")]
     pub use swim_talk::{
-        Answer, AnswerError, Ask, CallEvent, CallId, ClaimId, ClaimState, CodecError, Deliveries, Delivery,
-        Fault, FaultKind, FlushError, FlushId, Form, FormatName, Inbox, InboxId, InvalidTrace,
-        InvalidVoterFile, Load, LockInfo, LockSettings, LockStatus, Matching, Message, MessageLoss, Notice,
-        OwnedDest, OwnedKey, RawResponse, Reply, RequestId, ResponseError, Schema, SendError, SenderSchema,
-        ShardKey, Stamp, StoreStatus, StoreUsage, StoreView, StoreWrite, StoresWait, TalkConfigError,
-        TalkStats, To, TopicId, TraceContext, TypedCall, TypedInbox, TypedRequest, TypedSendError,
-        TypedService, Unconfirmed, VoterRecord, VoterState, WatchId, is_reserved,
+        CallEvent, CallId, ClaimId, ClaimState, CodecError, Deliveries, Delivery, FlushError, FlushId,
+        FormatName, InboxId, InvalidTrace, InvalidVoterFile, Load, LockInfo, LockSettings, LockStatus,
+        Matching, Message, MessageLoss, Notice, OwnedDest, RawResponse, RequestId, ResponseError, Schema,
+        SendError, SenderSchema, ShardKey, Stamp, StoreStatus, StoreUsage, StoreView, StoreWrite, StoresWait,
+        TalkConfigError, TalkStats, TopicId, TraceContext, TypedCall, TypedInbox, TypedRequest,
+        TypedSendError, TypedService, Unconfirmed, VoterRecord, VoterState, WatchId, is_reserved,
     };
 }

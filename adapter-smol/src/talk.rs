@@ -53,25 +53,17 @@ pub use swim_talk::{
 pub use swim_talk::{Json, LossyJson};
 // Hidden, because few applications need them. Releases have exported these names, so they stay; the lists do not grow.
 #[doc(hidden)]
-#[allow(deprecated, reason = "former names stay available")]
-pub use swim_driver::talk::{Answered, Answers, Replies, TypedReply, options};
+pub use swim_driver::talk::options;
 #[doc(hidden)]
-#[allow(unused_imports, unreachable_pub, reason = "the features of swim-talk decide what it contains")]
-pub use swim_talk::optional::*;
-#[doc(hidden)]
-#[allow(deprecated, reason = "former names stay available")]
 pub use swim_talk::{
-    Answer, AnswerError, Ask, CallEvent, CallId, ClaimId, ClaimState, CodecError, Deliveries, Delivery,
-    Fault, FaultKind, FlushId, Form, FormatName, Inbox, InboxId, InvalidTrace, InvalidVoterFile, Load,
-    LockInfo, LockSettings, LockStatus, Matching, Message, MessageLoss, Notice, OwnedKey, RawResponse, Reply,
-    RequestId, ResponseError, SendError, SenderSchema, ShardKey, StoreStatus, StoreUsage, StoreView,
-    StoresWait, TalkConfigError, TalkStats, To, TopicId, TraceContext, TypedCall, TypedInbox, TypedRequest,
-    TypedSendError, TypedService, Unconfirmed, VoterRecord, VoterState, WatchId, is_reserved,
+    CallEvent, CallId, ClaimId, ClaimState, CodecError, Deliveries, Delivery, FlushId, FormatName, InboxId,
+    InvalidTrace, InvalidVoterFile, Load, LockInfo, LockSettings, LockStatus, Matching, Message, MessageLoss,
+    Notice, RawResponse, RequestId, ResponseError, SendError, SenderSchema, ShardKey, StoreStatus,
+    StoreUsage, StoreView, StoresWait, TalkConfigError, TalkStats, TopicId, TraceContext, TypedCall,
+    TypedInbox, TypedRequest, TypedSendError, TypedService, Unconfirmed, VoterRecord, VoterState, WatchId,
+    is_reserved,
 };
 
-#[doc(hidden)]
-#[allow(deprecated, reason = "former functions stay available")]
-pub use crate::deprecated::{serve, serve_many};
 use crate::{Events, Handle, run};
 
 /// Configures a member. [`member`] creates it, and [`spawn`](swim_driver::Builder::spawn) starts the member.

@@ -57,35 +57,20 @@ pub use swim_talk::{
 pub use swim_talk::{Json, LossyJson};
 // Hidden, because few applications need them. Releases have exported these names, so they stay; the lists do not grow.
 #[doc(hidden)]
-#[allow(deprecated, reason = "former names stay available")]
-pub use swim_driver::talk::{Answered, TypedReply};
-#[doc(hidden)]
-#[allow(unused_imports, unreachable_pub, reason = "the features of swim-talk decide what it contains")]
-pub use swim_talk::optional::*;
-#[doc(hidden)]
-#[allow(deprecated, reason = "former names stay available")]
 pub use swim_talk::{
-    Answer, AnswerError, Ask, CallEvent, CallId, ClaimId, ClaimState, CodecError, Deliveries, Delivery,
-    Fault, FaultKind, FlushId, Form, FormatName, Inbox, InboxId, InvalidTrace, InvalidVoterFile, Load,
-    LockInfo, LockSettings, LockStatus, Matching, Message, MessageLoss, Notice, OwnedKey, RawResponse, Reply,
-    RequestId, ResponseError, SendError, SenderSchema, ShardKey, StoreStatus, StoreUsage, StoreView,
-    StoresWait, TalkConfigError, TalkStats, To, TopicId, TraceContext, TypedCall, TypedInbox, TypedRequest,
-    TypedSendError, TypedService, Unconfirmed, VoterRecord, VoterState, WatchId, is_reserved,
+    CallEvent, CallId, ClaimId, ClaimState, CodecError, Deliveries, Delivery, FlushId, FormatName, InboxId,
+    InvalidTrace, InvalidVoterFile, Load, LockInfo, LockSettings, LockStatus, Matching, Message, MessageLoss,
+    Notice, RawResponse, RequestId, ResponseError, SendError, SenderSchema, ShardKey, StoreStatus,
+    StoreUsage, StoreView, StoresWait, TalkConfigError, TalkStats, TopicId, TraceContext, TypedCall,
+    TypedInbox, TypedRequest, TypedSendError, TypedService, Unconfirmed, VoterRecord, VoterState, WatchId,
+    is_reserved,
 };
 
-#[doc(hidden)]
-#[allow(deprecated, reason = "former functions stay available")]
-pub use crate::deprecated::{serve, serve_many};
 use crate::driver::{drive, run};
 use crate::handle::request_token;
 pub use crate::locks::{Lease, Locks};
 use crate::wait::{block_on, block_on_timeout};
 use crate::{Error, Events, Handle, WeakHandle};
-
-/// Former name of [`ResponseSender`].
-#[doc(hidden)]
-#[deprecated(note = "use `ResponseSender`")]
-pub type Answers<A, F = Postcard> = ResponseSender<A, F>;
 
 /// Configures a member. [`member`] creates it, and [`spawn`](swim_driver::Builder::spawn) starts the member.
 pub type Builder = swim_driver::Builder<(Handle<Talk>, Events<Talk>)>;

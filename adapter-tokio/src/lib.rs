@@ -139,8 +139,6 @@
 //! This crate also re-exports the items of `swim_core` that are not listed below. `swim_core::Key` is called
 //! [`SuiteKey`] here.
 
-#[cfg(feature = "talk")]
-mod deprecated;
 #[cfg_attr(not(feature = "server"), allow(unreachable_pub, reason = "only the type of a client needs it"))]
 mod runtime;
 #[cfg(feature = "server")]
@@ -155,14 +153,13 @@ pub use swim_core::{
 };
 // Hidden, because few applications need them. Releases have exported these names, so they stay; the list does not grow.
 #[doc(hidden)]
-#[allow(deprecated, reason = "former names stay available")]
 pub use swim_core::{
     AcceptedLink, Bound, BrokenLink, CHANNEL_NAME_MAX, CHANNELS_MAX, Channel, Checked, ConfigError,
     Coordinate, Document, ENDED_PEERS, Histogram, IDENTITY, Incarnation, InvalidDocument, InvalidKey,
     InvalidName, Journal, JournalInput, KeyFingerprint, KeyId, KeyringError, LOST_PEERS, Link, Load, Lost,
     Members, MetricKind, Metrics, MissingMember, Mode, Operator, OperatorKey, Origin, PLAIN_MAX,
     REGISTER_BYTES_MAX, REGISTERS_MAX, Record, RegisterError, RestoreError, SeedList, Snapshot,
-    SnapshotError, SnapshotWriter, StreamId, StreamInput, Suite, Told, Transmit, ZONE, ZONE_MAX, is_reserved,
+    SnapshotError, SnapshotWriter, StreamId, StreamInput, Suite, Transmit, ZONE, ZONE_MAX, is_reserved,
     read_zone,
 };
 #[cfg(buggify)]

@@ -116,7 +116,6 @@ extern crate alloc;
 mod addr;
 mod aead;
 mod channel;
-mod deprecated;
 mod frame;
 mod id;
 mod identity;
@@ -136,8 +135,6 @@ mod wire;
 
 pub use addr::{Addr, AddrRef, InvalidUnixAddr};
 pub use channel::{ChannelMessage, ChannelMessages, ChannelRecord};
-#[expect(deprecated, reason = "former names stay available")]
-pub use deprecated::Met;
 pub use frame::{
     BadFrameLength, Frame, FrameWriter, HEADER_LEN, Header, Mark, OpenError, STREAM_PREFIX_LEN, StreamDecoder,
 };

@@ -53,7 +53,7 @@ pub enum Freshness {
     /// The frame is more than 1 024 sequences late, so it cannot be checked.
     TooOld,
     /// The sender is known with a later epoch.
-    EarlierLife,
+    EarlierEpoch,
 }
 
 impl Windows {
@@ -80,7 +80,7 @@ impl Windows {
             return Freshness::Stranger;
         }
         if header.epoch < entry.epoch {
-            return Freshness::EarlierLife;
+            return Freshness::EarlierEpoch;
         }
         match entry.window.record(header.sequence) {
             Seen::Yes => Freshness::Replayed,

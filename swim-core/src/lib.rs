@@ -185,9 +185,6 @@ pub use members::registers::{
 pub use members::view::{Member, Members, Peer};
 pub use node::Node;
 #[doc(hidden)]
-#[deprecated(note = "use `JournalInput`")]
-pub use node::commands::JournalInput as Told;
-#[doc(hidden)]
 pub use node::commands::{Journal, JournalInput};
 pub use node::commands::{Membership, SetRegisters};
 #[doc(hidden)]

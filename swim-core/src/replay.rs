@@ -232,8 +232,8 @@ impl ReplayProtection {
                 // An echo contains the position of the window, so only an echo moves the window back. An attacker with
                 // the key can move a member's window to the end, and the member's next echo moves it back.
                 match (freshness, starts_with_echo(frame)) {
-                    (Freshness::TooOld | Freshness::EarlierLife, false) => {}
-                    (Freshness::EarlierLife, true) => self.on_earlier_epoch(cx, from, &frame.header),
+                    (Freshness::TooOld | Freshness::EarlierEpoch, false) => {}
+                    (Freshness::EarlierEpoch, true) => self.on_earlier_epoch(cx, from, &frame.header),
                     // A later epoch of a member that may still be alive at another address must not block the member's
                     // own frames. Otherwise, an attacker with the key could silence any member.
                     _ if is_later_epoch_elsewhere(cx, &frame.header, Some(from)) => {}
@@ -244,7 +244,7 @@ impl ReplayProtection {
                 return Verdict::Accept;
             }
             Freshness::TooOld => DropReason::TooOld,
-            Freshness::EarlierLife => DropReason::EarlierEpoch,
+            Freshness::EarlierEpoch => DropReason::EarlierEpoch,
             Freshness::Fresh | Freshness::Stranger => DropReason::Unproven,
         };
         cx.stats.drop(reason);

@@ -123,7 +123,6 @@ macro_rules! drop_reasons {
             $($(#[$doc])+ $reason,)+
         }
 
-        #[allow(deprecated, reason = "variants with a better name")]
         impl DropReason {
             /// All reasons, in the order of their declaration.
             pub const ALL: [Self; [$($text),+].len()] = [$(Self::$reason),+];
@@ -166,9 +165,8 @@ drop_reasons! {
     Replayed = "replayed",
     /// The frame is too old to tell whether it is a replay.
     TooOld = "too old",
-    /// Former name of [`EarlierEpoch`](Self::EarlierEpoch).
-    #[deprecated(note = "use `EarlierEpoch`")]
-    EarlierLife = "earlier life",
+    /// The frame is from an earlier epoch of its sender.
+    EarlierEpoch = "earlier life",
     /// The sender has not proved yet that it sends now: it was challenged, and its messages were ignored.
     Unproven = "unproven",
     /// A stream began with the echo of another challenge than its own: a recording of another stream.
@@ -185,52 +183,44 @@ drop_reasons! {
     UnknownTarget = "unknown target",
     /// More relayed pings than this node handles at a time.
     TooManyRelays = "too many relays",
-    /// Former name of [`ImplausibleIncarnation`](Self::ImplausibleIncarnation).
-    #[deprecated(note = "use `ImplausibleIncarnation`")]
-    AbsurdIncarnation = "absurd incarnation",
-    /// Former name of [`ImplausibleEpoch`](Self::ImplausibleEpoch).
-    #[deprecated(note = "use `ImplausibleEpoch`")]
-    AbsurdEpoch = "absurd epoch",
-    /// Former name of [`ImplausibleStamp`](Self::ImplausibleStamp).
-    #[deprecated(note = "use `ImplausibleStamp`")]
-    AbsurdStamp = "absurd stamp",
-    /// Former name of [`ImplausibleCoordinate`](Self::ImplausibleCoordinate).
-    #[deprecated(note = "use `ImplausibleCoordinate`")]
-    AbsurdCoordinate = "absurd coordinate",
+    /// An incarnation that is implausibly far above the known one.
+    ImplausibleIncarnation = "absurd incarnation",
+    /// An epoch that is implausibly far above this node's own: 70 years, if epochs are milliseconds.
+    ImplausibleEpoch = "absurd epoch",
+    /// A register's stamp that is implausibly large.
+    ImplausibleStamp = "absurd stamp",
+    /// A coordinate that is not finite, or farther away than any member can be.
+    ImplausibleCoordinate = "absurd coordinate",
     /// A new member, but the table is full of live members, or its id is that of another name.
     TableFull = "table full",
     /// A new member, whose introducer has reached its limit for this minute.
     TooManyNewcomers = "too many newcomers",
     /// A register of an unknown member.
     UnknownOwner = "unknown owner",
-    /// Former name of [`UnknownEpoch`](Self::UnknownEpoch).
-    #[deprecated(note = "use `UnknownEpoch`")]
-    UnknownLife = "unknown life",
+    /// A register of an unknown, later epoch of its owner. Anti-entropy sends it again.
+    UnknownEpoch = "unknown life",
     /// A register in the name of this node that another member wrote. This node overwrites it.
     ForeignRegister = "foreign register",
     /// A register beyond the limit of its owner.
     TooManyRegisters = "too many registers",
     /// An inbound stream beyond the limit of this node.
     TooManyStreams = "too many streams",
-    /// Former name of [`TooManyStreamsFromAddress`](Self::TooManyStreamsFromAddress).
-    #[deprecated(note = "use `TooManyStreamsFromAddress`")]
-    TooManyStreamsFromThere = "too many streams from there",
+    /// An inbound stream from an address that has reached its limit.
+    TooManyStreamsFromAddress = "too many streams from there",
     /// An inbound stream below the minimum rate.
     SlowStream = "slow stream",
     /// The length prefix of a frame on a stream is out of range.
     FrameTooLong = "frame too long",
     /// Output beyond the limit of the queue to the driver.
     OutboxFull = "outbox full",
-    /// Former name of [`UnknownAddress`](Self::UnknownAddress).
-    #[deprecated(note = "use `UnknownAddress`")]
-    Stranger = "stranger",
+    /// Anti-entropy from another address than the known one of the sender.
+    UnknownAddress = "stranger",
     /// More digests than this node answers per gossip interval.
     TooManyDigests = "too many digests",
     /// A claim that a member has moved, although it responds at its known address, or one of too many such claims.
     NameTaken = "name taken",
-    /// Former name of [`FalseLeave`](Self::FalseLeave).
-    #[deprecated(note = "use `FalseLeave`")]
-    FalseFarewell = "false farewell",
+    /// A claim that a member has left, which the member did not confirm.
+    FalseLeave = "false farewell",
     /// A suspicion of a member that refuted another one recently, and responds.
     FalseAccusation = "false accusation",
     /// The frame is sealed with the key of a pair, and this node does not have the sender's certificate.
@@ -248,30 +238,6 @@ drop_reasons! {
     TooManyExits = "too many exits",
     /// A new state channel beyond the limit of this node.
     TooManyChannels = "too many channels",
-}
-
-// The former names stay the variants: programs import them with `use`, which does not work for constants. In
-// expressions and patterns, a constant is as good as a variant.
-#[allow(non_upper_case_globals, deprecated, reason = "better names of variants")]
-impl DropReason {
-    /// An incarnation that is implausibly far above the known one.
-    pub const ImplausibleIncarnation: Self = Self::AbsurdIncarnation;
-    /// An epoch that is implausibly far above this node's own: 70 years, if epochs are milliseconds.
-    pub const ImplausibleEpoch: Self = Self::AbsurdEpoch;
-    /// A register's stamp that is implausibly large.
-    pub const ImplausibleStamp: Self = Self::AbsurdStamp;
-    /// A coordinate that is not finite, or farther away than any member can be.
-    pub const ImplausibleCoordinate: Self = Self::AbsurdCoordinate;
-    /// A claim that a member has left, which the member did not confirm.
-    pub const FalseLeave: Self = Self::FalseFarewell;
-    /// The frame is from an earlier epoch of its sender.
-    pub const EarlierEpoch: Self = Self::EarlierLife;
-    /// A register of an unknown, later epoch of its owner. Anti-entropy sends it again.
-    pub const UnknownEpoch: Self = Self::UnknownLife;
-    /// Anti-entropy from another address than the known one of the sender.
-    pub const UnknownAddress: Self = Self::Stranger;
-    /// An inbound stream from an address that has reached its limit.
-    pub const TooManyStreamsFromAddress: Self = Self::TooManyStreamsFromThere;
 }
 
 impl fmt::Display for DropReason {

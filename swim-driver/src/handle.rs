@@ -540,22 +540,11 @@ impl<M: Machine> Handle<M> {
     #[cfg(unix)]
     #[must_use]
     pub fn socket_fds(&self) -> Vec<Arc<dyn AsFd + Send + Sync>> {
-        self.open_sockets().into_iter().map(|socket| socket as _).collect()
-    }
-
-    /// Returns the open sockets, for a program that forks. Do not read or write them.
-    #[deprecated(note = "use `socket_fds` (Unix), which does not depend on the version of socket2")]
-    #[must_use]
-    pub fn sockets(&self) -> Vec<Arc<socket2::Socket>> {
-        self.open_sockets()
-    }
-
-    fn open_sockets(&self) -> Vec<Arc<socket2::Socket>> {
         let state = self.owner.shared.lock();
         let Phase::Running { io, .. } = &state.phase else { return Vec::new() };
         let Binding::Bound(bound) = &io.binding else { return Vec::new() };
         let streams = io.streams.iter().map(|(_, stream)| &stream.socket);
-        streams.chain([&bound.datagrams, &bound.listener]).cloned().collect()
+        streams.chain([&bound.datagrams, &bound.listener]).map(|socket| Arc::clone(socket) as _).collect()
     }
 
     /// Closes a forked process's copy of the lock on the state file, so that the parent can restart after a crash while

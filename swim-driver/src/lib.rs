@@ -55,7 +55,6 @@ mod address;
 mod builder;
 mod channel;
 mod clock;
-mod deprecated;
 mod discovery;
 mod endpoint;
 mod error;

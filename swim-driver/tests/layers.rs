@@ -19,7 +19,6 @@ const LAYERS: &[&[&str]] = &[
     &["discovery"],
     &["server", "talk"],
     &["builder", "error"],
-    &["deprecated"],
 ];
 
 #[test]

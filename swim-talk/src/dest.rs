@@ -234,7 +234,7 @@ pub enum SendError {
     TooManyCalls,
     /// This member is leaving the cluster.
     Leaving,
-    /// This member has not joined. Only release 0.6 returns it, for a borrowed condition.
+    /// This member has not joined.
     NotJoined,
 }
 

@@ -163,7 +163,6 @@ mod calls;
 mod config;
 mod context;
 mod deadline;
-mod deprecated;
 mod dest;
 mod earlier;
 mod flush_error;
@@ -196,8 +195,6 @@ pub use bytes::Bytes;
 pub use call_error::{CallError, CallErrorKind};
 pub use calls::{CallEvent, CallOptions};
 pub use config::{TalkConfig, TalkConfigError};
-#[allow(deprecated, reason = "former names stay available")]
-pub use deprecated::{Ask, Fault, Form, Inbox, OwnedKey};
 pub use dest::{Dest, Matching, OwnedDest, SendError};
 pub use flush_error::{FlushError, Unconfirmed};
 pub use inbox::{SubscribeOptions, WhenFull};
@@ -226,29 +223,3 @@ pub use talk::{Notice, Talk};
 pub use topic::Postcard;
 pub use topic::{CodecError, Format, FormatName, Raw, Topic, TopicId};
 pub use typed::{MessageLoss, TypedCall, TypedInbox, TypedRequest, TypedSendError, TypedService};
-
-/// The items of the feature `json`, for adapters. An application can enable that feature on this crate alone, which the
-/// `cfg` of an adapter does not see, so the adapters re-export this module by a glob. Do not add to it.
-#[doc(hidden)]
-pub mod optional {
-    #[cfg(feature = "json")]
-    pub use crate::json::{Json, LossyJson};
-}
-
-// Former names of enums. They are not type aliases, because programs may import their variants.
-// Structs get aliases, because the compiler does not warn of a deprecated re-export, and may print its name in errors.
-#[doc(hidden)]
-#[deprecated(note = "use `CallErrorKind`")]
-pub use call_error::CallErrorKind as FaultKind;
-#[doc(hidden)]
-#[deprecated(note = "use `CallEvent`")]
-pub use calls::CallEvent as Reply;
-#[doc(hidden)]
-#[deprecated(note = "use `OwnedDest`")]
-pub use dest::OwnedDest as To;
-#[doc(hidden)]
-#[deprecated(note = "use `RawResponse`")]
-pub use responder::RawResponse as Answer;
-#[doc(hidden)]
-#[deprecated(note = "use `ResponseError`")]
-pub use responder::ResponseError as AnswerError;

@@ -20,7 +20,6 @@ const LAYERS: &[&[&str]] = &[
     &["broadcast", "calls", "publish", "responder"],
     &["locks", "store", "typed"],
     &["talk"],
-    &["deprecated"],
 ];
 
 #[test]

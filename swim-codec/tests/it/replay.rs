@@ -58,8 +58,8 @@ fn admitting_a_later_epoch_ends_the_earlier_one() {
     assert_eq!(windows.record(&frame(1, 6, 1)), Freshness::Stranger);
     assert_eq!(windows.record(&frame(1, 5, 101)), Freshness::Fresh);
     assert_eq!(windows.admit(&frame(1, 6, 1)), Freshness::Fresh);
-    assert_eq!(windows.record(&frame(1, 5, 102)), Freshness::EarlierLife);
-    assert_eq!(windows.admit(&frame(1, 5, 103)), Freshness::EarlierLife);
+    assert_eq!(windows.record(&frame(1, 5, 102)), Freshness::EarlierEpoch);
+    assert_eq!(windows.admit(&frame(1, 5, 103)), Freshness::EarlierEpoch);
     assert_eq!(windows.record(&frame(1, 6, 2)), Freshness::Fresh);
     assert_eq!(windows.len(), 1);
 }

@@ -26,11 +26,6 @@ pub use self::serve::{Incoming, Requests, ResponseSender};
 pub use self::store::{MemberStore, OwnStore, StoreChanges};
 pub use self::subscription::{Loss, Received, Subscription, TypedDelivery};
 
-// The former name of an enum. It is not a type alias, because programs may import its variants.
-#[doc(hidden)]
-#[deprecated(note = "use `TypedCallEvent`")]
-pub use self::call::TypedCallEvent as TypedReply;
-
 use self::call::OpenCall;
 use crate::Error;
 use crate::handle::{Handle, WeakHandle, unexpected_end};
@@ -38,21 +33,6 @@ use crate::limits::{Limits, Options};
 use crate::lock::{Subject, Waiters};
 use crate::state::{Phase, Shared, State};
 use crate::tasks::Elapsed;
-
-/// Former name of [`Response`].
-#[doc(hidden)]
-#[deprecated(note = "use `Response`")]
-pub type Answered<A> = Response<A>;
-
-/// Former name of [`Responses`].
-#[doc(hidden)]
-#[deprecated(note = "use `Responses`")]
-pub type Replies<A, F = Postcard> = Responses<A, F>;
-
-/// Former name of [`ResponseSender`].
-#[doc(hidden)]
-#[deprecated(note = "use `ResponseSender`")]
-pub type Answers<A, F = Postcard> = ResponseSender<A, F>;
 
 impl Limits {
     /// Returns the limits for a machine whose streams stay open, such as a [`Talk`]: 576 streams of any duration and

@@ -69,16 +69,6 @@ impl VoterRecord {
         Self::from_file(settings, member, file).map_err(InvalidVoterFile)
     }
 
-    /// Like [`load`](Self::load), for a caller that names the file itself.
-    ///
-    /// # Errors
-    ///
-    /// The cause and the fix, as text that follows the name of the file.
-    #[deprecated(note = "use `load`, and `InvalidVoterFile::reason` for the text")]
-    pub fn for_start(settings: &LockSettings, member: &Name, file: Option<&[u8]>) -> Result<Self, String> {
-        Self::from_file(settings, member, file)
-    }
-
     fn from_file(settings: &LockSettings, member: &Name, file: Option<&[u8]>) -> Result<Self, String> {
         let mut record = Self {
             member: member.to_string(),

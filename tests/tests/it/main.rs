@@ -5,8 +5,6 @@
 mod changes;
 mod discovery;
 mod figures;
-mod former_names;
-mod hidden_names;
 mod identities;
 mod security;
 mod serde;
