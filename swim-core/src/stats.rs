@@ -166,7 +166,7 @@ drop_reasons! {
     /// The frame is too old to tell whether it is a replay.
     TooOld = "too old",
     /// The frame is from an earlier epoch of its sender.
-    EarlierEpoch = "earlier life",
+    EarlierEpoch = "earlier epoch",
     /// The sender has not proved yet that it sends now: it was challenged, and its messages were ignored.
     Unproven = "unproven",
     /// A stream began with the echo of another challenge than its own: a recording of another stream.
@@ -184,13 +184,13 @@ drop_reasons! {
     /// More relayed pings than this node handles at a time.
     TooManyRelays = "too many relays",
     /// An incarnation that is implausibly far above the known one.
-    ImplausibleIncarnation = "absurd incarnation",
+    ImplausibleIncarnation = "implausible incarnation",
     /// An epoch that is implausibly far above this node's own: 70 years, if epochs are milliseconds.
-    ImplausibleEpoch = "absurd epoch",
+    ImplausibleEpoch = "implausible epoch",
     /// A register's stamp that is implausibly large.
-    ImplausibleStamp = "absurd stamp",
+    ImplausibleStamp = "implausible stamp",
     /// A coordinate that is not finite, or farther away than any member can be.
-    ImplausibleCoordinate = "absurd coordinate",
+    ImplausibleCoordinate = "implausible coordinate",
     /// A new member, but the table is full of live members, or its id is that of another name.
     TableFull = "table full",
     /// A new member, whose introducer has reached its limit for this minute.
@@ -198,7 +198,7 @@ drop_reasons! {
     /// A register of an unknown member.
     UnknownOwner = "unknown owner",
     /// A register of an unknown, later epoch of its owner. Anti-entropy sends it again.
-    UnknownEpoch = "unknown life",
+    UnknownEpoch = "unknown epoch",
     /// A register in the name of this node that another member wrote. This node overwrites it.
     ForeignRegister = "foreign register",
     /// A register beyond the limit of its owner.
@@ -206,7 +206,7 @@ drop_reasons! {
     /// An inbound stream beyond the limit of this node.
     TooManyStreams = "too many streams",
     /// An inbound stream from an address that has reached its limit.
-    TooManyStreamsFromAddress = "too many streams from there",
+    TooManyStreamsFromAddress = "too many streams from address",
     /// An inbound stream below the minimum rate.
     SlowStream = "slow stream",
     /// The length prefix of a frame on a stream is out of range.
@@ -214,13 +214,13 @@ drop_reasons! {
     /// Output beyond the limit of the queue to the driver.
     OutboxFull = "outbox full",
     /// Anti-entropy from another address than the known one of the sender.
-    UnknownAddress = "stranger",
+    UnknownAddress = "unknown address",
     /// More digests than this node answers per gossip interval.
     TooManyDigests = "too many digests",
     /// A claim that a member has moved, although it responds at its known address, or one of too many such claims.
     NameTaken = "name taken",
     /// A claim that a member has left, which the member did not confirm.
-    FalseLeave = "false farewell",
+    FalseLeave = "false leave",
     /// A suspicion of a member that refuted another one recently, and responds.
     FalseAccusation = "false accusation",
     /// The frame is sealed with the key of a pair, and this node does not have the sender's certificate.
