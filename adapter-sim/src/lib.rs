@@ -134,7 +134,7 @@ pub use swim_driver::{Elapsed, Error, Events, Handle, Task, Value, Watch};
 pub mod talk {
     pub use swim_driver::talk::{
         Call, Incoming, Lease, LockConfig, Locks, Loss, MemberStore, OwnStore, Received, Requests, Response,
-        ResponseSender, Responses, StoreChanges, Subscription, TellError, TypedCallEvent, TypedDelivery,
+        ResponseSender, Responses, StoreChanges, Subscription, TypedCallEvent, TypedDelivery,
     };
     pub use swim_talk::{
         Bytes, CallError, CallErrorKind, CallOptions, Dest, Format, LockError, Postcard, Raw, Request,
@@ -149,7 +149,7 @@ pub mod talk {
         FormatName, InboxId, InvalidTrace, InvalidVoterFile, Load, LockInfo, LockSettings, LockStatus,
         Matching, Message, MessageLoss, Notice, OwnedDest, RawResponse, RequestId, ResponseError, Schema,
         SendError, SenderSchema, ShardKey, Stamp, StoreStatus, StoreUsage, StoreView, StoreWrite, StoresWait,
-        TalkConfigError, TalkStats, TopicId, TraceContext, TypedCall, TypedInbox, TypedRequest,
-        TypedSendError, TypedService, Unconfirmed, VoterRecord, VoterState, WatchId, is_reserved,
+        TalkConfigError, TalkStats, TopicId, TraceContext, TypedCall, TypedInbox, TypedRequest, TypedService,
+        Unconfirmed, VoterRecord, VoterState, WatchId, is_reserved,
     };
 }

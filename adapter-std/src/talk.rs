@@ -45,8 +45,8 @@ use std::time::Duration;
 
 use swim_core::{JoinStatus, Keyring, MemberId, RegisterError};
 pub use swim_driver::talk::{
-    Incoming, LockConfig, Loss, MemberStore, OwnStore, Received, Response, TellError, TypedCallEvent,
-    TypedDelivery, options,
+    Incoming, LockConfig, Loss, MemberStore, OwnStore, Received, Response, TypedCallEvent, TypedDelivery,
+    options,
 };
 pub use swim_talk::{
     Bytes, CallError, CallErrorKind, CallOptions, Dest, FlushError, Format, LockError, OwnedDest, Postcard,
@@ -62,8 +62,7 @@ pub use swim_talk::{
     InvalidTrace, InvalidVoterFile, Load, LockInfo, LockSettings, LockStatus, Matching, Message, MessageLoss,
     Notice, RawResponse, RequestId, ResponseError, SendError, SenderSchema, ShardKey, StoreStatus,
     StoreUsage, StoreView, StoresWait, TalkConfigError, TalkStats, TopicId, TraceContext, TypedCall,
-    TypedInbox, TypedRequest, TypedSendError, TypedService, Unconfirmed, VoterRecord, VoterState, WatchId,
-    is_reserved,
+    TypedInbox, TypedRequest, TypedService, Unconfirmed, VoterRecord, VoterState, WatchId, is_reserved,
 };
 
 use crate::driver::{drive, run};
@@ -113,7 +112,7 @@ impl Handle<Talk> {
     ///
     /// See [`tell`](Self::tell).
     #[doc(alias = "pubsub")]
-    pub fn publish<Q, A, F: Format<Q>>(&self, topic: &Topic<Q, A, F>, value: &Q) -> Result<usize, TellError> {
+    pub fn publish<Q, A, F: Format<Q>>(&self, topic: &Topic<Q, A, F>, value: &Q) -> Result<usize, SendError> {
         block_on(self.inner().publish(topic, value))
     }
 
@@ -135,13 +134,13 @@ impl Handle<Talk> {
     ///
     /// # Errors
     ///
-    /// [`TellError`], if the message cannot be queued.
+    /// [`SendError`], if the message cannot be queued.
     pub fn tell<Q, A, F: Format<Q>>(
         &self,
         to: Dest<'_>,
         topic: &Topic<Q, A, F>,
         value: &Q,
-    ) -> Result<usize, TellError> {
+    ) -> Result<usize, SendError> {
         self.inner().tell(to, topic, value)
     }
 
@@ -151,12 +150,12 @@ impl Handle<Talk> {
     ///
     /// # Errors
     ///
-    /// [`TellError`], if the event cannot be sent.
+    /// [`SendError`], if the event cannot be sent.
     pub fn broadcast<Q, A, F: Format<Q>>(
         &self,
         topic: &Topic<Q, A, F>,
         value: &Q,
-    ) -> Result<Stamp, TellError> {
+    ) -> Result<Stamp, SendError> {
         self.inner().broadcast(topic, value)
     }
 

@@ -42,7 +42,7 @@
 use swim_core::Keyring;
 pub use swim_driver::talk::{
     Call, Incoming, Lease, LockConfig, Locks, Loss, MemberStore, OwnStore, Received, Requests, Response,
-    ResponseSender, Responses, StoreChanges, Subscription, TellError, TypedCallEvent, TypedDelivery,
+    ResponseSender, Responses, StoreChanges, Subscription, TypedCallEvent, TypedDelivery,
 };
 pub use swim_talk::{
     Bytes, CallError, CallErrorKind, CallOptions, Dest, FlushError, Format, LockError, OwnedDest, Postcard,
@@ -60,8 +60,7 @@ pub use swim_talk::{
     InvalidTrace, InvalidVoterFile, Load, LockInfo, LockSettings, LockStatus, Matching, Message, MessageLoss,
     Notice, RawResponse, RequestId, ResponseError, SendError, SenderSchema, ShardKey, StoreStatus,
     StoreUsage, StoreView, StoresWait, TalkConfigError, TalkStats, TopicId, TraceContext, TypedCall,
-    TypedInbox, TypedRequest, TypedSendError, TypedService, Unconfirmed, VoterRecord, VoterState, WatchId,
-    is_reserved,
+    TypedInbox, TypedRequest, TypedService, Unconfirmed, VoterRecord, VoterState, WatchId, is_reserved,
 };
 
 use crate::{Events, Handle, run};

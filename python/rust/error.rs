@@ -2,7 +2,7 @@
 
 use std::io;
 
-use adapter_std::talk::{CallError, CallErrorKind, SendError, StoreError, TellError};
+use adapter_std::talk::{CallError, CallErrorKind, SendError, StoreError, };
 use adapter_std::{DocumentFileError, Error, IdentityError, KeyFileError, RegisterError};
 use pyo3::exceptions::{PyOSError, PyRuntimeError, PyValueError};
 use pyo3::prelude::*;
@@ -26,7 +26,7 @@ pub(crate) fn error(error: Error) -> PyErr {
         Error::System(cause) => system(&cause, text),
         Error::State { .. } => PyOSError::new_err(text),
         Error::Register(cause) => register(&cause),
-        Error::Tell(cause) => send_error(&cause),
+        Error::Send(cause) => send_error(&cause),
         Error::Call(cause) => fault(&cause),
         Error::Join(_) => unanswered(&text),
         _ => PyValueError::new_err(text),
@@ -71,9 +71,9 @@ pub(crate) fn store_error(error: &StoreError) -> PyErr {
     PyValueError::new_err(format!("{error}{remedy}"))
 }
 
-pub(crate) fn send_error(error: &TellError) -> PyErr {
+pub(crate) fn send_error(error: &SendError) -> PyErr {
     match error {
-        TellError::Codec(_) | TellError::Send(SendError::TooLong { .. }) => {
+        SendError::Codec(_) | SendError::TooLong { .. } => {
             PyValueError::new_err(error.to_string())
         }
         error => unanswered(&error.to_string()),
@@ -81,9 +81,9 @@ pub(crate) fn send_error(error: &TellError) -> PyErr {
 }
 
 /// Converts the error of a message to one member.
-pub(crate) fn send_error_to(error: &TellError, name: &str) -> PyErr {
+pub(crate) fn send_error_to(error: &SendError, name: &str) -> PyErr {
     match error {
-        TellError::Send(SendError::UnknownMember) => unanswered(&format!("no live member {name:?}")),
+        SendError::UnknownMember => unanswered(&format!("no live member {name:?}")),
         error => send_error(error),
     }
 }

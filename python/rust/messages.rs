@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use adapter_std::talk::{
     Bytes, CallError, CallErrorKind, CallOptions, Dest, FormatName as _, Json, Loss, OwnedDest, Postcard,
-    Raw, Received, SendError, SubscribeOptions, Talk, TellError, Topic, TopicId, TypedCallEvent, WhenFull,
+    Raw, Received, SendError, SubscribeOptions, Talk, Topic, TopicId, TypedCallEvent, WhenFull,
 };
 use adapter_std::{JoinStatus, Member, MemberId, Name};
 use futures_core::Stream;
@@ -295,8 +295,8 @@ fn tell_long(
 ) -> PyResult<usize> {
     let deadline = now() + ROOM_WAIT;
     // Returns whether the message is to be sent again.
-    let wait = |sent: &Result<usize, TellError>| -> PyResult<bool> {
-        if !matches!(sent, Err(TellError::Send(SendError::Full))) || now() >= deadline {
+    let wait = |sent: &Result<usize, SendError>| -> PyResult<bool> {
+        if !matches!(sent, Err(SendError::Full)) || now() >= deadline {
             return Ok(false);
         }
         #[allow(clippy::disallowed_methods, reason = "no event reports room for one member")]
@@ -304,7 +304,7 @@ fn tell_long(
         py.check_signals()?;
         Ok(true)
     };
-    let tell_one = |name: &str| -> PyResult<Result<usize, TellError>> {
+    let tell_one = |name: &str| -> PyResult<Result<usize, SendError>> {
         loop {
             let sent = handle.tell(Dest::One(id(name)?), topic, body);
             if !wait(&sent)? {
@@ -319,7 +319,7 @@ fn tell_long(
         }
         let to = OwnedDest::Where(among(to));
         let sent = talk.tell_named(now, to.dest(), topic.message_id(), topic.as_str(), body.clone());
-        Some(sent.map_err(TellError::Send))
+        Some(sent)
     };
     let subscribers =
         || names_of(handle, receivers(handle, topic)).into_iter().filter(|name| to.contains(name));

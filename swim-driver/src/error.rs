@@ -100,7 +100,7 @@ pub enum Error {
     /// A message was not sent.
     #[cfg(feature = "talk")]
     #[error(transparent)]
-    Tell(#[from] crate::talk::TellError),
+    Send(#[from] swim_talk::SendError),
     /// A call failed.
     #[cfg(feature = "talk")]
     #[error(transparent)]

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use swim_core::{InvalidName, MemberId, RegisterError};
 
+use crate::codec_error::CodecError;
 use crate::dest::SendError;
 
 /// The failure of a call: its kind, a message, and context as pairs of text.
@@ -236,9 +237,17 @@ impl PartialEq for CallError {
 impl Eq for CallError {}
 
 /// For a call that failed to start.
+impl From<CodecError> for CallError {
+    fn from(error: CodecError) -> Self {
+        Self::new(CallErrorKind::CodecError, &error.0)
+    }
+}
+
 impl From<SendError> for CallError {
     fn from(error: SendError) -> Self {
         let kind = match error {
+            SendError::Codec(error) => return error.into(),
+            SendError::Ended(reason) => return Self::new(CallErrorKind::Unreachable, &reason.to_string()),
             SendError::TooLong { .. } => CallErrorKind::TooLong,
             SendError::Full
             | SendError::Unreachable

@@ -1,11 +1,13 @@
 //! Destinations of messages and calls, and the error when sending.
 
+use alloc::boxed::Box;
 use alloc::sync::Arc;
 use core::fmt;
 
-use swim_core::{Member, MemberId, Name};
+use swim_core::{Fact, Member, MemberId, Name};
 
 use crate::owners::ShardKey;
+use crate::codec_error::CodecError;
 
 /// The members that receive a message or a request.
 #[derive(Clone, Copy)]
@@ -214,7 +216,7 @@ impl fmt::Debug for Dest<'_> {
 }
 
 /// The error when sending a message. No member has received it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum SendError {
     /// The message is longer than [`TalkConfig::max_message`](crate::TalkConfig::max_message).
@@ -224,7 +226,8 @@ pub enum SendError {
         /// Maximum length, in bytes.
         max: usize,
     },
-    /// The queue for the member is full.
+    /// The queue for the member is full. In your own event loop, a [`Notice::RoomToSend`](crate::Notice::RoomToSend) follows if
+    /// the message was a typed value.
     Full,
     /// The member could not be reached a moment ago.
     Unreachable,
@@ -236,6 +239,10 @@ pub enum SendError {
     Leaving,
     /// This member has not joined.
     NotJoined,
+    /// The format cannot encode the value.
+    Codec(CodecError),
+    /// This member has ended because of a name conflict or a ban. Only the adapters return it.
+    Ended(Box<Fact>),
 }
 
 impl fmt::Display for SendError {
@@ -248,6 +255,8 @@ impl fmt::Display for SendError {
             Self::TooManyCalls => f.write_str("too many calls are open: read or cancel some first"),
             Self::Leaving => f.write_str("this member is leaving the cluster"),
             Self::NotJoined => f.write_str("this member has not joined yet: wait for `joined`"),
+            Self::Codec(error) => write!(f, "the message cannot be encoded: {error}"),
+            Self::Ended(reason) => reason.fmt(f),
         }
     }
 }

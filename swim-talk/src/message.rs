@@ -12,7 +12,8 @@ use serde::{Deserialize, Serialize};
 use swim_core::{Instant, MemberId};
 
 use crate::schema::SenderSchema;
-use crate::topic::{CodecError, TopicId};
+use crate::codec_error::CodecError;
+use crate::topic::{TopicId};
 
 /// An item of an inbox, returned by [`Talk::next_delivery`](crate::Talk::next_delivery).
 ///

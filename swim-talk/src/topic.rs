@@ -8,7 +8,7 @@ use core::marker::PhantomData;
 
 use bytes::Bytes;
 
-use crate::call_error::{CallError, CallErrorKind};
+use crate::codec_error::CodecError;
 use crate::schema::{Schema, SenderSchema};
 #[cfg(feature = "postcard")]
 use crate::schema::{ShapeId, check};
@@ -433,32 +433,6 @@ impl<T: serde::Serialize + serde::de::DeserializeOwned> Format<T> for Postcard {
 
     fn decode_response(bytes: Bytes, schema: &Schema) -> Result<T, CodecError> {
         check::decode_response(&bytes, schema).map_err(CodecError)
-    }
-}
-
-/// The error when encoding or decoding a value.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct CodecError(String);
-
-impl CodecError {
-    /// Creates an error with this message, for an own [`Format`].
-    #[must_use]
-    pub fn new(reason: &dyn fmt::Display) -> Self {
-        Self(alloc::format!("{reason}"))
-    }
-}
-
-impl fmt::Display for CodecError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
-    }
-}
-
-impl core::error::Error for CodecError {}
-
-impl From<CodecError> for CallError {
-    fn from(error: CodecError) -> Self {
-        Self::new(CallErrorKind::CodecError, &error.0)
     }
 }
 

@@ -5,7 +5,7 @@ mod layers;
 
 /// Each module uses only those in earlier lines.
 const LAYERS: &[&[&str]] = &[
-    &["audit", "config", "deadline", "flush_error", "overload", "parts", "seeded", "sha256", "stats"],
+    &["audit", "codec_error", "config", "deadline", "flush_error", "overload", "parts", "seeded", "sha256", "stats"],
     &["owners"],
     &["dest"],
     &["call_error"],

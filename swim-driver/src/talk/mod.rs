@@ -14,10 +14,10 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Wake, Waker};
 use std::time::Duration;
 
-use swim_core::{Fact, Instant, Machine, MemberId, RegisterError};
+use swim_core::{Instant, Machine, MemberId, RegisterError};
 use swim_talk::{
-    Bytes, CallError, CallErrorKind, CallOptions, CodecError, Dest, FlushError, FlushId, Format, FormatName,
-    Postcard, Request, SendError, Stamp, SubscribeOptions, Talk, Topic, TopicId, TypedCall,
+    Bytes, CallError, CallOptions, Dest, FlushError, FlushId, Format, FormatName, Postcard, Request,
+    SendError, Stamp, SubscribeOptions, Talk, Topic, TopicId, TypedCall,
 };
 
 pub use self::call::{Call, Response, Responses, TypedCallEvent};
@@ -73,7 +73,7 @@ impl Handle<Talk> {
         &self,
         topic: &Topic<Q, A, F>,
         value: &Q,
-    ) -> impl Future<Output = Result<usize, TellError>> + Send + use<Q, A, F> {
+    ) -> impl Future<Output = Result<usize, SendError>> + Send + use<Q, A, F> {
         let full_name = match topic.name() {
             "" => Cow::Owned(topic.as_str().into()),
             name => Cow::Borrowed(name),
@@ -81,10 +81,10 @@ impl Handle<Talk> {
         let (shared, name, mut topic) = (Arc::clone(self.shared()), topic.name(), topic.message_id());
         let body = F::encode_message(value, &mut topic);
         async move {
-            let body = body.map_err(TellError::Codec)?;
+            let body = body.map_err(SendError::Codec)?;
             trace_message(name, &body);
             let sent = poll_fn(|cx| shared.poll_publish(cx, topic, &full_name, &body)).await;
-            sent.map_err(|error| shared.tell_error(error))
+            sent.map_err(|error| shared.explain_unsent(error))
         }
     }
 
@@ -142,15 +142,15 @@ impl Handle<Talk> {
     ///
     /// # Errors
     ///
-    /// [`TellError`], if the message cannot be queued.
+    /// [`SendError`], if the message cannot be queued.
     pub fn tell<Q, A, F: Format<Q>>(
         &self,
         to: Dest<'_>,
         topic: &Topic<Q, A, F>,
         value: &Q,
-    ) -> Result<usize, TellError> {
+    ) -> Result<usize, SendError> {
         let mut id = topic.message_id();
-        let body = F::encode_message(value, &mut id).map_err(TellError::Codec)?;
+        let body = F::encode_message(value, &mut id).map_err(SendError::Codec)?;
         trace_message(topic.name(), &body);
         let sent = self.shared().send(|state, now| {
             let sent = state.machine.tell_named(now, to, id, topic.as_str(), body);
@@ -159,7 +159,7 @@ impl Handle<Talk> {
             }
             sent
         });
-        sent.unwrap_or(Err(SendError::Leaving)).map_err(|error| self.shared().tell_error(error))
+        sent.unwrap_or(Err(SendError::Leaving)).map_err(|error| self.shared().explain_unsent(error))
     }
 
     /// Sends an event of at most 64 KiB to all members that subscribe to its topic, including this one. Each receives
@@ -168,18 +168,18 @@ impl Handle<Talk> {
     ///
     /// # Errors
     ///
-    /// [`TellError`], if the event cannot be sent.
+    /// [`SendError`], if the event cannot be sent.
     pub fn broadcast<Q, A, F: Format<Q>>(
         &self,
         topic: &Topic<Q, A, F>,
         value: &Q,
-    ) -> Result<Stamp, TellError> {
+    ) -> Result<Stamp, SendError> {
         let mut id = topic.message_id();
-        let body = F::encode_message(value, &mut id).map_err(TellError::Codec)?;
+        let body = F::encode_message(value, &mut id).map_err(SendError::Codec)?;
         trace_message(topic.name(), &body);
         let sent =
             self.shared().send(|state, now| state.machine.broadcast_named(now, id, topic.as_str(), body));
-        sent.unwrap_or(Err(SendError::Leaving)).map_err(|error| self.shared().tell_error(error))
+        sent.unwrap_or(Err(SendError::Leaving)).map_err(|error| self.shared().explain_unsent(error))
     }
 
     /// Waits until all that this member has sent or written so far has arrived, for at most `timeout`. See
@@ -324,7 +324,8 @@ impl Handle<Talk> {
         let call = F::encode_message(value, &mut id).map_err(CallError::from).and_then(|body| {
             trace_message(topic.name(), &body);
             let call = self.shared().send(|state, now| state.machine.ask(now, to, id, body, ask));
-            call.unwrap_or(Err(SendError::Leaving)).map_err(|error| self.shared().tell_error(error).into())
+            call.unwrap_or(Err(SendError::Leaving))
+                .map_err(|error| self.shared().explain_unsent(error).into())
         });
         OpenCall::new(self, call.map(|call| TypedCall::new(call, topic, &id)), !to.is_many())
     }
@@ -598,12 +599,12 @@ impl Shared<Talk> {
     }
 
     /// Replaces [`SendError::Leaving`] by the reason if the member has ended unexpectedly.
-    fn tell_error(&self, error: SendError) -> TellError {
+    fn explain_unsent(&self, error: SendError) -> SendError {
         let reason = match error {
             SendError::Leaving => unexpected_end(self.lock().machine.node()).cloned(),
             _ => None,
         };
-        reason.map_or(TellError::Send(error), TellError::Ended)
+        reason.map_or(error, |reason| SendError::Ended(Box::new(reason)))
     }
 }
 
@@ -637,37 +638,11 @@ impl Wake for Tasks {
     }
 }
 
-/// A message was not sent.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
-pub enum TellError {
-    /// The format cannot encode the value.
-    #[error("the message cannot be encoded: {0}")]
-    Codec(CodecError),
-    /// The machine cannot send it.
-    #[error("{0}")]
-    Send(SendError),
-    /// This member has ended because of a name conflict or a ban.
-    #[error("{0}")]
-    Ended(Fact),
-}
-
-// A handler can use `?` when it sends messages. An error then refuses its request.
-impl From<TellError> for CallError {
-    fn from(error: TellError) -> Self {
-        match error {
-            TellError::Codec(error) => error.into(),
-            TellError::Send(error) => error.into(),
-            TellError::Ended(reason) => Self::new(CallErrorKind::Unreachable, &reason.to_string()),
-        }
-    }
-}
-
 impl From<Error> for CallError {
     fn from(error: Error) -> Self {
         match error {
             Error::Call(fault) => fault,
-            Error::Tell(error) => error.into(),
+            Error::Send(error) => error.into(),
             error => Self::because(error),
         }
     }

@@ -44,25 +44,25 @@ impl Context {
     /// Queues a message for a member, and relays it if the member cannot be reached.
     pub(crate) fn send(&mut self, to: MemberId, lane: Lane, payload: Payload) -> Result<(), SendError> {
         let budget = Budget::of(&payload);
-        self.route(to, lane, payload).inspect_err(|&error| self.report_unsent(to, budget, error))
+        self.route(to, lane, payload).inspect_err(|error| self.report_unsent(to, budget, error))
     }
 
     /// Queues a message on a link to this member only. Use [`send`](Self::send) unless the caller has chosen the relay.
     pub(crate) fn push(&mut self, to: MemberId, lane: Lane, payload: Payload) -> Result<(), SendError> {
         let budget = Budget::of(&payload);
-        self.push_on_lane(to, lane, payload).inspect_err(|&error| self.report_unsent(to, budget, error))
+        self.push_on_lane(to, lane, payload).inspect_err(|error| self.report_unsent(to, budget, error))
     }
 
     /// Counts a message of the protocol that was not queued, because its sender has no caller to return the error to.
     #[cold]
-    fn report_unsent(&mut self, to: MemberId, budget: Budget, error: SendError) {
+    fn report_unsent(&mut self, to: MemberId, budget: Budget, error: &SendError) {
         if budget != Budget::Protocol {
             return;
         }
         count(&mut self.stats.protocol_messages_unsent);
         // An unreachable member needs no warning: each crash causes some, and calls and flushes report it.
-        if error == SendError::Full {
-            self.discard(Discard::Protocol, to, 1, &error);
+        if *error == SendError::Full {
+            self.discard(Discard::Protocol, to, 1, error);
         }
     }
 

@@ -27,7 +27,8 @@ use crate::header::{Header, Payload};
 use crate::links::Lane;
 use crate::message::Message;
 use crate::schema::{Difference, Parts, SCHEMA_MAX, Schema, SchemaHash, SenderSchema, compare};
-use crate::topic::{CodecError, TopicId, TopicKey};
+use crate::codec_error::CodecError;
+use crate::topic::{TopicId, TopicKey};
 
 /// Maximum number of schemas of other members, and of requests for them.
 const KNOWN_MAX: usize = 1_024;

@@ -236,7 +236,7 @@ impl Responder {
                 return Ok(());
             }
             Err(SendError::Full) if number.is_some() => return Err(ResponseError::Full),
-            _ => self.complete(cx, request.0, sent),
+            _ => self.complete(cx, request.0, sent.clone()),
         }
         sent.map_err(ResponseError::Send)
     }
@@ -591,7 +591,7 @@ fn reject(cx: &mut Context, to: MemberId, call: u32, why: &CallError) {
 }
 
 /// The error when answering a request.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum ResponseError {
     /// The caller no longer waits, or the request was already answered.

@@ -28,7 +28,8 @@ use crate::store::{
     Store, StoreChange, StoreConfig, StoreError, StoreStatus, StoreUsage, StoreView, StoreWrite, StoresWait,
 };
 use crate::subscriptions::Subscriptions;
-use crate::topic::{CodecError, TopicId};
+use crate::codec_error::CodecError;
+use crate::topic::{TopicId};
 
 // Rustdoc lists the methods of `Talk` in the order of these modules, so the common ones come first.
 mod membership;

@@ -13,7 +13,7 @@ use crate::inbox::SubscribeOptions;
 use crate::message::{CallId, Delivery, InboxId, Message, Stamp};
 use crate::responder::RawResponse;
 use crate::topic::{Format, Topic, TopicId};
-use crate::typed::{MessageLoss, TypedCall, TypedInbox, TypedRequest, TypedSendError, TypedService};
+use crate::typed::{MessageLoss, TypedCall, TypedInbox, TypedRequest, TypedService};
 
 const TOPICS_HIDDEN: &str = "this member has over 252 topics, and members of releases before 0.4 do not see the others; \
     upgrade them, or use a name that ends in / for all topics below it";
@@ -66,16 +66,16 @@ impl Talk {
     ///
     /// # Errors
     ///
-    /// [`TypedSendError`] if it is not accepted. No member receives it then.
+    /// [`SendError`] if it is not accepted. No member receives it then.
     #[doc(alias = "pubsub")]
     pub fn publish_value<Q, A, F: Format<Q>>(
         &mut self,
         now: Instant,
         topic: &Topic<Q, A, F>,
         value: &Q,
-    ) -> Result<usize, TypedSendError> {
+    ) -> Result<usize, SendError> {
         let mut id = topic.message_id();
-        let body = F::encode_message(value, &mut id).map_err(TypedSendError::Codec)?;
+        let body = F::encode_message(value, &mut id).map_err(SendError::Codec)?;
         self.publish(now, id, topic.as_str(), body).map_err(|error| self.on_unsent_value(now, id, error))
     }
 
@@ -83,16 +83,16 @@ impl Talk {
     ///
     /// # Errors
     ///
-    /// [`TypedSendError`] if it is not accepted. No member receives it then.
+    /// [`SendError`] if it is not accepted. No member receives it then.
     pub fn tell_value<Q, A, F: Format<Q>>(
         &mut self,
         now: Instant,
         to: Dest<'_>,
         topic: &Topic<Q, A, F>,
         value: &Q,
-    ) -> Result<usize, TypedSendError> {
+    ) -> Result<usize, SendError> {
         let mut id = topic.message_id();
-        let body = F::encode_message(value, &mut id).map_err(TypedSendError::Codec)?;
+        let body = F::encode_message(value, &mut id).map_err(SendError::Codec)?;
         self.tell_named(now, to, id, topic.as_str(), body)
             .map_err(|error| self.on_unsent_value(now, id, error))
     }
@@ -101,24 +101,24 @@ impl Talk {
     ///
     /// # Errors
     ///
-    /// [`TypedSendError`] if it is not accepted. No member receives it then.
+    /// [`SendError`] if it is not accepted. No member receives it then.
     pub fn broadcast_value<Q, A, F: Format<Q>>(
         &mut self,
         now: Instant,
         topic: &Topic<Q, A, F>,
         value: &Q,
-    ) -> Result<Stamp, TypedSendError> {
+    ) -> Result<Stamp, SendError> {
         let mut id = topic.message_id();
-        let body = F::encode_message(value, &mut id).map_err(TypedSendError::Codec)?;
+        let body = F::encode_message(value, &mut id).map_err(SendError::Codec)?;
         self.broadcast_named(now, id, topic.as_str(), body)
             .map_err(|error| self.on_unsent_value(now, id, error))
     }
 
-    fn on_unsent_value(&mut self, now: Instant, topic: TopicId, error: SendError) -> TypedSendError {
+    fn on_unsent_value(&mut self, now: Instant, topic: TopicId, error: SendError) -> SendError {
         if error == SendError::Full && !self.publisher.is_waiting_for_room(&topic) {
             self.wait_for_room(now, topic);
         }
-        TypedSendError::Send(error)
+        error
     }
 
     fn open_named(

@@ -11,10 +11,10 @@ use swim_core::MemberId;
 
 use crate::call_error::{CallError, CallErrorKind};
 use crate::calls::CallEvent;
-use crate::dest::SendError;
 use crate::message::{CallId, Delivery, InboxId, Message, Request, RequestId};
 use crate::schema::{Schema, SenderSchema};
-use crate::topic::{CodecError, DefaultFormat, Format, Topic, TopicId};
+use crate::codec_error::CodecError;
+use crate::topic::{DefaultFormat, Format, Topic, TopicId};
 
 mod schemas;
 
@@ -217,27 +217,6 @@ macro_rules! debug_by_id {
 }
 
 debug_by_id!(TypedInbox<Q, F> TypedService<Q, A, F> TypedRequest<A, F> TypedCall<A, F>);
-
-/// A value was not sent.
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum TypedSendError {
-    /// The format cannot encode the value.
-    Codec(CodecError),
-    /// The machine cannot send it. After [`SendError::Full`], a [`Notice::RoomToSend`](crate::Notice::RoomToSend) follows.
-    Send(SendError),
-}
-
-impl fmt::Display for TypedSendError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Codec(error) => write!(f, "the message cannot be encoded: {error}"),
-            Self::Send(error) => error.fmt(f),
-        }
-    }
-}
-
-impl core::error::Error for TypedSendError {}
 
 /// Messages of a subscription were lost at this position. The subscription continues.
 ///

@@ -43,7 +43,7 @@ macro_rules! common {
         check!(is_map_key: Value);
         check!(is_error: BindError, DocumentFileError, Error, IdentityError, InvalidEndpoint, KeyFileError);
         check!(is_error: talk::CallError, talk::FlushError, talk::LockError, talk::Loss, talk::StoreError);
-        check!(is_error: talk::TellError, server::RecvError, server::SendError);
+        check!(is_error: talk::SendError, server::RecvError, server::SendError);
         check!(has_default: IoStats, Limits, Options<Node>, server::Options);
     };
 }

@@ -6,7 +6,7 @@ use std::iter::from_fn;
 use swim_core::{Instant, Machine as _, Name};
 use swim_talk::{
     Bytes, CallOptions, Dest, LockError, LockSettings, Notice, Raw, RawResponse, SendError, StoreConfig,
-    StoreWrite, SubscribeOptions, Topic, TypedSendError, VoterRecord, WhenFull,
+    StoreWrite, SubscribeOptions, Topic, VoterRecord, WhenFull,
 };
 
 use super::{COUNT, DOUBLE, Loop, talk};
@@ -128,7 +128,7 @@ fn a_sender_that_meets_backpressure_gets_one_notice_of_room() {
     it.run(1_000);
     let body = Bytes::from(vec![0; 100_000]);
     let results: Vec<_> = (0..30).map(|_| it.talks[0].publish_value(it.now, &BULK, &body)).collect();
-    assert_eq!(results[20], Err(TypedSendError::Send(SendError::Full)));
+    assert_eq!(results[20], Err(SendError::Full));
     while it.talks[0].next_message(it.now, &inbox).is_some() {}
     it.run(10);
     assert!(matches!(it.news(0)[..], [Notice::RoomToSend(topic)] if topic == BULK.id()));

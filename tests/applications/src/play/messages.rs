@@ -1,7 +1,7 @@
 //! The steps that send and read messages.
 
 use adapter_sim::Contact;
-use adapter_sim::talk::{Dest, Loss, Stamp, SubscribeOptions, TellError, WhenFull};
+use adapter_sim::talk::{Dest, Loss, SendError, Stamp, SubscribeOptions, WhenFull};
 
 use super::millis;
 use super::process::{Number, Order, Process, Topic, kind, text};
@@ -67,8 +67,8 @@ impl<N: Number> Process<N> {
                 Some(How::Tell(to)) => self.handle.tell(dest(to.as_ref(), number), &topic, &order).map(drop),
             };
             let result = result.map_err(|error| match error {
-                TellError::Send(error) => kind(error),
-                error => panic!("{error}"),
+                SendError::Codec(_) | SendError::Ended(_) => panic!("{error}"),
+                error => kind(error),
             });
             let (now, known) = (self.now(), self.known_subscribers(&topic));
             {

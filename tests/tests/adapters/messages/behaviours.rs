@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use adapter_std::Member;
 use adapter_std::talk::{
-    CallErrorKind, Dest, SendError, SubscribeOptions, TellError, TypedCallEvent, TypedDelivery, WhenFull,
+    CallErrorKind, Dest, SendError, SubscribeOptions, TypedCallEvent, TypedDelivery, WhenFull,
 };
 use smol::channel;
 
@@ -259,7 +259,7 @@ fn a_publisher_waits_for_a_slow_subscriber_that_requests_backpressure(adapters: 
     bob.await_readers(&WORDS, 1);
     let word = |number: usize| format!("{number:0>60000}");
     let mut sent = 0;
-    while bob.tell(&WORDS, &word(sent)) != Err(TellError::Send(SendError::Full)) {
+    while bob.tell(&WORDS, &word(sent)) != Err(SendError::Full) {
         sent += 1;
     }
     let publisher = thread::spawn(move || {

@@ -8,8 +8,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use adapter_std::talk::{
-    CallError, CallErrorKind, CallOptions, Dest, Incoming, Request, SubscribeOptions, Talk, TalkStats,
-    TellError, Topic, TypedCallEvent, TypedDelivery,
+    CallError, CallErrorKind, CallOptions, Dest, Incoming, Request, SendError, SubscribeOptions, Talk,
+    TalkStats, Topic, TypedCallEvent, TypedDelivery,
 };
 use adapter_std::{Config, Key, MemberId, Name};
 use smol::Timer;
@@ -152,7 +152,7 @@ impl Talker {
         ])
     }
 
-    pub(crate) fn tell(&self, topic: &TextTopic, value: &str) -> Result<usize, TellError> {
+    pub(crate) fn tell(&self, topic: &TextTopic, value: &str) -> Result<usize, SendError> {
         of_each!(self, handle => handle.tell(Dest::All, topic, &value.into()))
     }
 
