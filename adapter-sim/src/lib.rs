@@ -133,7 +133,7 @@ pub use swim_driver::{Elapsed, Error, Events, Handle, Task, Value, Watch};
 /// Messages between members, as in the other adapters.
 pub mod talk {
     pub use swim_driver::talk::{
-        Call, Incoming, Lease, LockConfig, Locks, Loss, MemberStore, OwnStore, Received, Requests, Response,
+        Call, Incoming, Lease, LockConfig, Locks, MemberStore, OwnStore, Received, Requests, Response,
         ResponseSender, Responses, StoreChanges, Subscription, TypedCallEvent, TypedDelivery,
     };
     pub use swim_talk::{
@@ -146,9 +146,9 @@ pub mod talk {
     #[doc(hidden)]
     pub use swim_talk::{
         CallEvent, CallId, ClaimId, ClaimState, CodecError, Deliveries, Delivery, FlushError, FlushId,
-        FormatName, InboxId, InvalidTrace, InvalidVoterFile, Load, LockInfo, LockSettings, LockStatus,
-        Matching, Message, MessageLoss, Notice, OwnedDest, RawResponse, RequestId, ResponseError, Schema,
-        SendError, SenderSchema, ShardKey, Stamp, StoreStatus, StoreUsage, StoreView, StoreWrite, StoresWait,
+        FormatName, InboxId, InvalidTrace, InvalidVoterFile, Load, LockInfo, LockSettings, LockStatus, Loss,
+        Matching, Message, Notice, OwnedDest, RawResponse, RequestId, ResponseError, Schema, SendError,
+        SenderSchema, ShardKey, Stamp, StoreStatus, StoreUsage, StoreView, StoreWrite, StoresWait,
         TalkConfigError, TalkStats, TopicId, TraceContext, TypedCall, TypedInbox, TypedRequest, TypedService,
         Unconfirmed, VoterRecord, VoterState, WatchId, is_reserved,
     };

@@ -45,8 +45,7 @@ use std::time::Duration;
 
 use swim_core::{JoinStatus, Keyring, MemberId, RegisterError};
 pub use swim_driver::talk::{
-    Incoming, LockConfig, Loss, MemberStore, OwnStore, Received, Response, TypedCallEvent, TypedDelivery,
-    options,
+    Incoming, LockConfig, MemberStore, OwnStore, Received, Response, TypedCallEvent, TypedDelivery, options,
 };
 pub use swim_talk::{
     Bytes, CallError, CallErrorKind, CallOptions, Dest, FlushError, Format, LockError, OwnedDest, Postcard,
@@ -59,7 +58,7 @@ pub use swim_talk::{Json, LossyJson};
 #[doc(hidden)]
 pub use swim_talk::{
     CallEvent, CallId, ClaimId, ClaimState, CodecError, Deliveries, Delivery, FlushId, FormatName, InboxId,
-    InvalidTrace, InvalidVoterFile, Load, LockInfo, LockSettings, LockStatus, Matching, Message, MessageLoss,
+    InvalidTrace, InvalidVoterFile, Load, LockInfo, LockSettings, LockStatus, Loss, Matching, Message,
     Notice, RawResponse, RequestId, ResponseError, SendError, SenderSchema, ShardKey, StoreStatus,
     StoreUsage, StoreView, StoresWait, TalkConfigError, TalkStats, TopicId, TraceContext, TypedCall,
     TypedInbox, TypedRequest, TypedService, Unconfirmed, VoterRecord, VoterState, WatchId, is_reserved,

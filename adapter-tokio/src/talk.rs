@@ -41,7 +41,7 @@
 
 use swim_core::Keyring;
 pub use swim_driver::talk::{
-    Call, Incoming, Lease, LockConfig, Locks, Loss, MemberStore, OwnStore, Received, Requests, Response,
+    Call, Incoming, Lease, LockConfig, Locks, MemberStore, OwnStore, Received, Requests, Response,
     ResponseSender, Responses, StoreChanges, Subscription, TypedCallEvent, TypedDelivery,
 };
 pub use swim_talk::{
@@ -57,7 +57,7 @@ pub use swim_driver::talk::options;
 #[doc(hidden)]
 pub use swim_talk::{
     CallEvent, CallId, ClaimId, ClaimState, CodecError, Deliveries, Delivery, FlushId, FormatName, InboxId,
-    InvalidTrace, InvalidVoterFile, Load, LockInfo, LockSettings, LockStatus, Matching, Message, MessageLoss,
+    InvalidTrace, InvalidVoterFile, Load, LockInfo, LockSettings, LockStatus, Loss, Matching, Message,
     Notice, RawResponse, RequestId, ResponseError, SendError, SenderSchema, ShardKey, StoreStatus,
     StoreUsage, StoreView, StoresWait, TalkConfigError, TalkStats, TopicId, TraceContext, TypedCall,
     TypedInbox, TypedRequest, TypedService, Unconfirmed, VoterRecord, VoterState, WatchId, is_reserved,

@@ -350,7 +350,7 @@ fn tell_long(
 fn delivered(handle: &Handle<Talk>, is_json: bool, topic: String, received: Received<Bytes>) -> Delivered {
     let (body, missed) = match received.value {
         Ok(body) => (Some(Octets(body)), 0),
-        Err(Loss::Missed(count)) => (None, count),
+        Err(Loss::Missed { count, .. }) => (None, count),
         Err(_) => (None, 1), // a message that cannot be read
     };
     (name_of(handle, received.from), received.is_proven, is_json, body, topic, missed)

@@ -209,7 +209,7 @@ pub use locks::{
 #[doc(hidden)]
 pub use message::Deliveries;
 pub use message::{
-    CallId, Delivery, FlushId, InboxId, InvalidTrace, Message, Request, RequestId, Stamp, TraceContext,
+    CallId, Delivery, FlushId, InboxId, InvalidTrace, Loss, Message, Request, RequestId, Stamp, TraceContext,
     WatchId,
 };
 pub use owners::ShardKey;
@@ -224,4 +224,4 @@ pub use talk::{Notice, Talk};
 #[cfg(feature = "postcard")]
 pub use topic::Postcard;
 pub use topic::{Format, FormatName, Raw, Topic, TopicId};
-pub use typed::{MessageLoss, TypedCall, TypedInbox, TypedRequest, TypedService};
+pub use typed::{TypedCall, TypedInbox, TypedRequest, TypedService};

@@ -17,33 +17,52 @@ use crate::topic::{TopicId};
 
 /// An item of an inbox, returned by [`Talk::next_delivery`](crate::Talk::next_delivery).
 ///
-/// This enum is for inboxes of bytes. Prefer the typed [`Talk::next_message`](crate::Talk::next_message), which reports
-/// lost messages as a [`MessageLoss`](crate::MessageLoss).
+/// This enum is for inboxes of bytes. Prefer the typed [`Talk::next_message`](crate::Talk::next_message).
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Delivery {
     /// A message, or a request that must be answered.
     Message(Message),
-    /// Messages were lost. Those after this item were sent later.
+    /// Messages were lost at this position. Those after this item were sent later.
+    Lost(Loss),
+}
+
+/// Messages of a subscription that cannot be delivered. The subscription continues.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Loss {
+    /// They have not arrived, or the inbox was full.
     Missed {
-        /// Sender of the lost messages.
+        /// The sender.
         from: MemberId,
-        /// Topic of the lost messages: one of the inbox, or one [below](TopicId::is_under) it.
+        /// A subscribed topic, or one [below](TopicId::is_under) it.
         topic: TopicId,
         /// Number of lost messages.
         count: u64,
     },
-    /// A message was rejected because its sender uses another type for the topic: the [schemas](crate::Schema) differ.
-    /// If it was a request, its caller has received a [`CodecError`](crate::CallErrorKind::CodecError).
-    Misfit {
-        /// Sender of the message.
+    /// A message is not a value of the subscribed type, as when the [schemas](crate::Schema) differ. If it was a request, its
+    /// caller has received a [`CodecError`](crate::CallErrorKind::CodecError).
+    Unreadable {
+        /// The sender.
         from: MemberId,
-        /// Topic of the message.
+        /// A subscribed topic, or one [below](TopicId::is_under) it.
         topic: TopicId,
-        /// Difference between the types.
-        why: CodecError,
+        /// The reason.
+        error: CodecError,
     },
 }
+
+impl fmt::Display for Loss {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Missed { count: 1, .. } => f.write_str("1 message was lost"),
+            Self::Missed { count, .. } => write!(f, "{count} messages were lost"),
+            Self::Unreadable { error, .. } => write!(f, "the message cannot be read: {error}"),
+        }
+    }
+}
+
+impl core::error::Error for Loss {}
 
 impl Delivery {
     /// Replaces the body of a message, and returns the old one. Other items have an empty one.
@@ -51,7 +70,7 @@ impl Delivery {
     fn replace_body(&mut self, body: Bytes) -> Bytes {
         match self {
             Self::Message(message) => core::mem::replace(&mut message.body, body),
-            _ => Bytes::new(),
+            Self::Lost(_) => Bytes::new(),
         }
     }
 }
@@ -446,7 +465,7 @@ mod tests {
         let item = |(index, count): (u8, u8)| {
             let (from, topic) = (MemberId::from_bytes([index; 8]), TopicId::from_raw(index.into()));
             if count == 0 {
-                return (Delivery::Missed { from, topic, count: 1 }, Run::default());
+                return (Delivery::Lost(Loss::Missed { from, topic, count: 1 }), Run::default());
             }
             let mut run = RunBuilder::default();
             (1..count).for_each(|number| run.push(&[index], &[number]));

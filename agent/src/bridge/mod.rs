@@ -149,7 +149,7 @@ impl Subscription {
         loop {
             match self.ours.read(self.inbox.number(), next).await? {
                 Delivery::Message(message) => return Some(message),
-                Delivery::Missed { count, .. } => Loss::Delivery.add(count),
+                Delivery::Lost(swim_talk::Loss::Missed { count, .. }) => Loss::Delivery.add(count),
                 _ => {}
             }
         }

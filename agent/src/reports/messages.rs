@@ -192,7 +192,7 @@ impl Messages {
         while let Some(delivery) = self.handle.read(inbox.number(), next).await {
             match delivery {
                 Delivery::Message(message) => self.report(&message, true),
-                Delivery::Missed { from, count, .. } => {
+                Delivery::Lost(swim_talk::Loss::Missed { from, count, .. }) => {
                     Loss::Delivery.add(count);
                     let events = text::count(usize::try_from(count).unwrap_or(usize::MAX), "event");
                     let from = self.name_of(from).map_or_else(String::new, |name| format!(" from {name}"));

@@ -24,7 +24,7 @@ pub use self::call::{Call, Response, Responses, TypedCallEvent};
 pub use self::locks::{Lease, LockConfig, Locks};
 pub use self::serve::{Incoming, Requests, ResponseSender};
 pub use self::store::{MemberStore, OwnStore, StoreChanges};
-pub use self::subscription::{Loss, Received, Subscription, TypedDelivery};
+pub use self::subscription::{Received, Subscription, TypedDelivery};
 
 use self::call::OpenCall;
 use crate::Error;

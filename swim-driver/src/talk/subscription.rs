@@ -11,7 +11,8 @@ use std::time::Duration;
 use futures_core::Stream;
 use swim_core::{Instant, MemberId};
 use swim_talk::{
-    Bytes, CodecError, Deliveries, Delivery, Format, InboxId, Postcard, Stamp, Talk, TopicId, TypedInbox,
+    Bytes, CodecError, Deliveries, Delivery, Format, InboxId, Loss, Postcard, Stamp, Talk, TopicId,
+    TypedInbox,
 };
 
 use crate::handle::Handle;
@@ -110,22 +111,8 @@ pub struct Received<Q> {
     pub topic_name: Option<Arc<str>>,
     /// The time of a broadcast. All members that sort broadcasts by stamp and sender get the same order.
     pub stamp: Option<Stamp>,
-    /// The message, or why it was lost.
+    /// The message, or why it was lost. [`TypedDelivery`] reports the same losses, without the metadata.
     pub value: Result<Q, Loss>,
-}
-
-/// The reason why a [`Received`] has no value.
-///
-/// Prefer [`TypedDelivery`], which reports the same losses, unless you need the metadata of `Received`.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
-pub enum Loss {
-    /// This number of messages was lost at this position.
-    #[error("{0} messages were lost")]
-    Missed(u64),
-    /// A message could not be decoded.
-    #[error("the message cannot be read: {0}")]
-    Unreadable(CodecError),
 }
 
 impl<Q, F> Subscription<Q, F> {
@@ -192,9 +179,10 @@ impl<Q, F: Format<Q>> Subscription<Q, F> {
         };
         match delivery {
             Delivery::Message(message) => Received {
-                value: inbox.decode(message, body).map_err(|why| {
-                    shared.while_running(|talk, _| talk.report_unreadable(inbox.id(), message.from(), &why));
-                    Loss::Unreadable(why)
+                value: inbox.decode(message, body).map_err(|error| {
+                    shared
+                        .while_running(|talk, _| talk.report_unreadable(inbox.id(), message.from(), &error));
+                    Loss::Unreadable { from: message.from(), topic: message.topic(), error }
                 }),
                 from: message.from(),
                 is_proven: message.is_proven(),
@@ -202,11 +190,13 @@ impl<Q, F: Format<Q>> Subscription<Q, F> {
                 topic_name: message.topic_name().cloned(),
                 stamp: message.stamp(),
             },
-            Delivery::Missed { from, topic, count } => lost(*from, *topic, Loss::Missed(*count)),
-            Delivery::Misfit { from, topic, why } => lost(*from, *topic, Loss::Unreadable(why.clone())),
+            Delivery::Lost(
+                loss @ (Loss::Missed { from, topic, .. } | Loss::Unreadable { from, topic, .. }),
+            ) => lost(*from, *topic, loss.clone()),
             other => {
                 let error = CodecError::new(&format_args!("this version does not support {other:?}"));
-                lost(MemberId::from_bytes([0; 8]), TopicId::from_raw(0), Loss::Unreadable(error))
+                let (from, topic) = (MemberId::from_bytes([0; 8]), TopicId::from_raw(0));
+                lost(from, topic, Loss::Unreadable { from, topic, error })
             }
         }
     }
@@ -226,8 +216,9 @@ impl<Q, F: Format<Q>> Stream for Subscription<Q, F> {
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         self.poll_with(cx, |Received { from, topic, value, .. }| match value {
             Ok(value) => TypedDelivery::Message { from, topic, value },
-            Err(Loss::Missed(count)) => TypedDelivery::Missed { from, topic, count },
-            Err(Loss::Unreadable(error)) => TypedDelivery::Unreadable { from, error },
+            Err(Loss::Missed { count, .. }) => TypedDelivery::Missed { from, topic, count },
+            Err(Loss::Unreadable { error, .. }) => TypedDelivery::Unreadable { from, error },
+            Err(other) => TypedDelivery::Unreadable { from, error: CodecError::new(&other) },
         })
     }
 }

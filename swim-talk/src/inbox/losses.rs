@@ -6,7 +6,7 @@
 use alloc::collections::BTreeMap;
 
 use super::{Audience, Source};
-use crate::message::Delivery;
+use crate::message::{self, Delivery};
 use crate::topic::{TopicId, TopicKey};
 
 /// Maximum number of losses that wait, and of due ones with their own topic. A sender has half as many series.
@@ -59,7 +59,11 @@ impl Loss {
     /// Returns the report, whose topic [is under](TopicId::is_under) the subscribed one.
     pub(super) fn report(self, Source { from, topic, .. }: Source) -> Delivery {
         let parent = Some(self.subscribed).filter(|&parent| parent != topic);
-        Delivery::Missed { from, topic: TopicId::received(topic, parent.into_iter()), count: self.count }
+        Delivery::Lost(message::Loss::Missed {
+            from,
+            topic: TopicId::received(topic, parent.into_iter()),
+            count: self.count,
+        })
     }
 }
 

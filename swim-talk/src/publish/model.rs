@@ -22,7 +22,7 @@ use crate::config::WINDOW;
 use crate::header::{Intent, SeqNo};
 use crate::inbox::{Audience, Inboxes, Incoming, Position, Process, Source, SubscribeOptions, WhenFull};
 use crate::links::Ticket;
-use crate::message::{Delivery, Run};
+use crate::message::{Delivery, Loss, Run};
 use crate::requests::Requests;
 use crate::stats::TalkStats;
 use crate::subscriptions::Receiver;
@@ -320,11 +320,11 @@ impl World {
                 demand(is_in_place || scenario.coalesces, "counted once: a report comes after its place")?;
                 self.fates[index] = Fate::Delivered;
             }
-            Some(Delivery::Missed { count, .. }) => {
+            Some(Delivery::Lost(Loss::Missed { count, .. })) => {
                 demand(!scenario.waits() || self.has_fault, "backpressure: a loss without a fault")?;
                 self.missed += usize::try_from(*count).unwrap();
             }
-            Some(Delivery::Misfit { .. }) | None => {}
+            Some(Delivery::Lost(Loss::Unreadable { .. })) | None => {}
         }
         for (from, topic) in self.inboxes.take_due_reads(INBOX) {
             self.send_read(self.inboxes.read_up_to(from, topic).unwrap());

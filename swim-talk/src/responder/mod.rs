@@ -21,7 +21,7 @@ use crate::deadline::earliest;
 use crate::dest::SendError;
 use crate::header::{Cargo, Header, LinkId, Payload, Received, STORE_TOPIC};
 use crate::links::{Lane, Survivors, lane_for};
-use crate::message::{Delivery, InboxId, Message, RequestId, TraceContext};
+use crate::message::{Delivery, InboxId, Loss, Message, RequestId, TraceContext};
 use crate::parts::{SentParts, part_size};
 use crate::requests::{Attachment, Late, OpenRequest, Requests};
 use crate::stats::count;
@@ -91,7 +91,7 @@ impl Responder {
             }
         };
         // The store repairs its own losses.
-        if let Delivery::Missed { from, count, .. } = delivery
+        if let Delivery::Lost(Loss::Missed { from, count, .. }) = delivery
             && cx.inboxes.get_mut(inbox.0).is_some_and(|queue| !queue.is_of(STORE_TOPIC))
         {
             cx.discard(Discard::Missed(inbox.0), from, count, &MISSED);
@@ -110,7 +110,11 @@ impl Responder {
                 } else {
                     cx.discard(Discard::Unreadable(inbox.0), message.from, 1, &why);
                 }
-                Some(Delivery::Misfit { from: message.from, topic: message.topic, why })
+                Some(Delivery::Lost(Loss::Unreadable {
+                    from: message.from,
+                    topic: message.topic,
+                    error: why,
+                }))
             }
         }
     }

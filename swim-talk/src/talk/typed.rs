@@ -10,10 +10,10 @@ use crate::call_error::CallError;
 use crate::calls::{CallEvent, CallOptions};
 use crate::dest::{Dest, SendError};
 use crate::inbox::SubscribeOptions;
-use crate::message::{CallId, Delivery, InboxId, Message, Stamp};
+use crate::message::{CallId, Delivery, InboxId, Loss, Message, Stamp};
 use crate::responder::RawResponse;
 use crate::topic::{Format, Topic, TopicId};
-use crate::typed::{MessageLoss, TypedCall, TypedInbox, TypedRequest, TypedService};
+use crate::typed::{TypedCall, TypedInbox, TypedRequest, TypedService};
 
 const TOPICS_HIDDEN: &str = "this member has over 252 topics, and members of releases before 0.4 do not see the others; \
     upgrade them, or use a name that ends in / for all topics below it";
@@ -48,17 +48,16 @@ impl Talk {
         &mut self,
         now: Instant,
         inbox: &TypedInbox<Q, F>,
-    ) -> Option<Result<(Q, Message), MessageLoss>> {
+    ) -> Option<Result<(Q, Message), Loss>> {
         Some(match self.next_delivery(now, inbox.id)? {
             Delivery::Message(message) => match inbox.decode(&message, message.body.clone()) {
                 Ok(value) => Ok((value, message)),
                 Err(error) => {
                     self.report_unreadable(inbox.id, message.from, &error);
-                    Err(MessageLoss::Unreadable { from: message.from, error })
+                    Err(Loss::Unreadable { from: message.from, topic: message.topic, error })
                 }
             },
-            Delivery::Missed { from, topic, count } => Err(MessageLoss::Missed { from, topic, count }),
-            Delivery::Misfit { from, why, .. } => Err(MessageLoss::Unreadable { from, error: why }),
+            Delivery::Lost(loss) => Err(loss),
         })
     }
 

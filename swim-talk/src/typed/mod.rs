@@ -218,45 +218,6 @@ macro_rules! debug_by_id {
 
 debug_by_id!(TypedInbox<Q, F> TypedService<Q, A, F> TypedRequest<A, F> TypedCall<A, F>);
 
-/// Messages of a subscription were lost at this position. The subscription continues.
-///
-/// In your own event loop, match on this enum to detect lost messages.
-/// [`Talk::next_message`](crate::Talk::next_message) returns it. With an adapter, match on `TypedDelivery` instead.
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum MessageLoss {
-    /// They have not arrived, or the inbox was full.
-    #[non_exhaustive]
-    Missed {
-        /// The sender.
-        from: MemberId,
-        /// A subscribed topic, or one [below](TopicId::is_under) it.
-        topic: TopicId,
-        /// Number of lost messages.
-        count: u64,
-    },
-    /// A message is not a value of the subscribed type.
-    #[non_exhaustive]
-    Unreadable {
-        /// The sender.
-        from: MemberId,
-        /// The reason.
-        error: CodecError,
-    },
-}
-
-impl fmt::Display for MessageLoss {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Missed { count: 1, .. } => f.write_str("1 message was lost"),
-            Self::Missed { count, .. } => write!(f, "{count} messages were lost"),
-            Self::Unreadable { error, .. } => write!(f, "the message cannot be read: {error}"),
-        }
-    }
-}
-
-impl core::error::Error for MessageLoss {}
-
 impl CallError {
     /// Converts an error that says "has not run", such as `Busy` from a nested call, to `Refused`. Other errors are unchanged.
     /// Without it, the caller would run the handler again on another member.

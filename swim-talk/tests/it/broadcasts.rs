@@ -2,7 +2,7 @@
 
 use sim::{Cluster, Kernel, Link, Rng, Seed, StreamFaults};
 use swim_core::MemberId;
-use swim_talk::{Bytes, CallOptions, Delivery, Dest, SendError, Stamp, SubscribeOptions};
+use swim_talk::{Bytes, CallOptions, Delivery, Dest, Loss, SendError, Stamp, SubscribeOptions};
 
 use crate::app::{App, Apps as _, ECHO, NEWS, addr, cluster, id, member, ms, run, run_until_whole};
 
@@ -139,7 +139,7 @@ fn the_loss_of_a_first_broadcast_is_reported() {
     cluster.network.isolate(nodes[1]);
     run(&mut cluster, ms(15_000));
     let app = cluster.app(nodes[1]);
-    assert_eq!(app.delivered[0].1, Delivery::Missed { from: id(0), topic: NEWS, count: 1 });
+    assert_eq!(app.delivered[0].1, Delivery::Lost(Loss::Missed { from: id(0), topic: NEWS, count: 1 }));
     assert_eq!(app.bodies(), ["news"]);
 }
 
@@ -250,7 +250,7 @@ fn a_member_learns_how_many_broadcasts_it_has_missed() {
     run_until_whole(&mut cluster, 4);
     run(&mut cluster, ms(20_000));
     let delivered = &cluster.app(nodes[3]).delivered;
-    let missed = Delivery::Missed { from: id(1), topic: NEWS, count: 44 };
+    let missed = Delivery::Lost(Loss::Missed { from: id(1), topic: NEWS, count: 44 });
     assert_eq!((delivered.len(), &delivered[1].1), (2 + 256, &missed));
     assert_eq!(cluster.app(nodes[3]).bodies()[1], "45");
 }

@@ -8,7 +8,7 @@ use sim::fault::{Firewall, Paths};
 use sim::{Cluster, Kernel, Link, NodeId, Rng, Seed, StreamFaults};
 use swim_core::Instant;
 use swim_talk::{
-    Bytes, Deliveries, Delivery, Dest, SendError, SubscribeOptions, TalkConfig, TopicId, WhenFull,
+    Bytes, Deliveries, Delivery, Dest, Loss, SendError, SubscribeOptions, TalkConfig, TopicId, WhenFull,
 };
 
 use crate::app::{App, Apps as _, Members, NEWS, addr, cluster, cluster_of, forwarding, id, ms, run};
@@ -29,7 +29,9 @@ fn account(app: &App, from: usize) -> (u64, u64) {
                 assert!(last < Some(number), "{number} behind {last:?}");
                 (delivered, last) = (delivered + 1, Some(number));
             }
-            Delivery::Missed { from: sender, topic, count } if *sender == id(from) && *topic == TOPIC => {
+            Delivery::Lost(Loss::Missed { from: sender, topic, count })
+                if *sender == id(from) && *topic == TOPIC =>
+            {
                 missed += count;
             }
             _ => {}
@@ -155,7 +157,11 @@ fn a_slow_reader_does_not_delay_other_members() {
     let missed: u64 = slow
         .delivered
         .iter()
-        .map(|(_, delivery)| if let Delivery::Missed { count, .. } = delivery { *count } else { 0 })
+        .map(
+            |(_, delivery)| {
+                if let Delivery::Lost(Loss::Missed { count, .. }) = delivery { *count } else { 0 }
+            },
+        )
         .sum();
     assert_eq!(slow.bodies().len() as u64 + missed, 20_000);
     assert!(slow.bodies().len() > 5_000 && missed > 5_000);
@@ -232,7 +238,10 @@ fn publishers_wait_for_a_slow_reader_that_never_pauses() {
         }
         cluster.with(nodes[2], |app, now| {
             let delivery = app.talk.next_delivery(now, *app.inboxes.last().unwrap());
-            assert!(!matches!(delivery, Some(Delivery::Missed { .. })), "{delivery:?} after {read}");
+            assert!(
+                !matches!(delivery, Some(Delivery::Lost(Loss::Missed { .. }))),
+                "{delivery:?} after {read}"
+            );
             read += u64::from(delivery.is_some());
         });
     }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use sim::{Cluster, Kernel, NodeId};
 use swim_core::{Instant, Machine as _, Member, Membership as _};
 use swim_talk::{
-    Bytes, CallErrorKind, CallEvent, CallOptions, Delivery, Dest, FlushError, OwnedDest, SendError,
+    Bytes, CallErrorKind, CallEvent, CallOptions, Delivery, Dest, FlushError, Loss, OwnedDest, SendError,
     StoreConfig, StoreError, StoreStatus, StoreWrite, StoresWait, SubscribeOptions, Talk, TalkConfig,
     TopicId, WhenFull,
 };
@@ -74,7 +74,7 @@ pub(crate) fn flush(
 
 fn missed(app: &App) -> u64 {
     let count = |(_, delivery): &(_, Delivery)| {
-        if let Delivery::Missed { count, .. } = delivery { *count } else { 0 }
+        if let Delivery::Lost(Loss::Missed { count, .. }) = delivery { *count } else { 0 }
     };
     app.delivered.iter().map(count).sum()
 }

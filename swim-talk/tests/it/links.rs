@@ -507,7 +507,10 @@ fn messages_take_a_relay_after_their_link_has_stalled_and_no_other_can_be_opened
     run(&mut cluster, ms(5_000));
     let reader = cluster.app(nodes[1]);
     assert_eq!(reader.bodies(), ["before", "after"]);
-    assert!(matches!(reader.delivered[1].1, swim_talk::Delivery::Missed { count: 1, .. }));
+    assert!(matches!(
+        reader.delivered[1].1,
+        swim_talk::Delivery::Lost(swim_talk::Loss::Missed { count: 1, .. })
+    ));
 }
 
 #[test]

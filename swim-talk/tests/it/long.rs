@@ -1,6 +1,6 @@
 //! Long messages, and the names of topics.
 
-use swim_talk::{Bytes, Delivery, Dest, SendError, SubscribeOptions, TalkConfig, TopicId};
+use swim_talk::{Bytes, Delivery, Dest, Loss, SendError, SubscribeOptions, TalkConfig, TopicId};
 
 use crate::app::{App, Apps as _, NEWS, cluster_of, forwarding, id, ms, run, run_until_whole};
 
@@ -13,7 +13,7 @@ fn config(max_message: usize) -> TalkConfig {
 fn lengths(app: &App) -> Vec<Result<usize, u64>> {
     let length = |(_, delivery): &(_, Delivery)| match delivery {
         Delivery::Message(message) => Ok(message.body().len()),
-        Delivery::Missed { count, .. } => Err(*count),
+        Delivery::Lost(Loss::Missed { count, .. }) => Err(*count),
         other => panic!("{other:?}"),
     };
     app.delivered.iter().map(length).collect()

@@ -1,7 +1,7 @@
 //! Reports of broadcasts that no member stores any more when their subscriber returns.
 
 use sim::{Cluster, NodeId};
-use swim_talk::{Bytes, Delivery, InboxId, SubscribeOptions, TopicId};
+use swim_talk::{Bytes, Delivery, InboxId, Loss, SubscribeOptions, TopicId};
 
 use crate::app::{App, Apps as _, Runs, addr, cluster, member, ms, run, run_until_whole};
 
@@ -65,7 +65,9 @@ impl Members {
                 let (mut delivered, mut missed) = (0, 0);
                 while let Some(delivery) = app.talk.next_delivery(now, self.inboxes[at]) {
                     match delivery {
-                        Delivery::Missed { count, topic, .. } if topic.is_under(subscribed[at]) => {
+                        Delivery::Lost(Loss::Missed { count, topic, .. })
+                            if topic.is_under(subscribed[at]) =>
+                        {
                             missed += count;
                         }
                         Delivery::Message(_) => delivered += 1,

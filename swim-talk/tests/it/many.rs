@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use sim::{Cluster, Link, NodeId, StreamFaults};
 use swim_core::{Instant, MemberId};
 use swim_talk::{
-    Bytes, CallErrorKind, CallEvent, CallId, CallOptions, Delivery, Dest, SubscribeOptions, TopicId,
+    Bytes, CallErrorKind, CallEvent, CallId, CallOptions, Delivery, Dest, Loss, SubscribeOptions, TopicId,
 };
 
 use crate::app::{App, Apps as _, ECHO, NEWS, cluster, forwarding, id, ms, run};
@@ -117,7 +117,7 @@ fn a_crashed_forwarder_loses_no_broadcast() {
             // Other messages that it did not forward are reported as missed.
             let told = delivered.iter().filter(|(_, delivery)| match delivery {
                 Delivery::Message(message) => message.stamp().is_none(),
-                missed => matches!(missed, Delivery::Missed { count: 1, .. }),
+                missed => matches!(missed, Delivery::Lost(Loss::Missed { count: 1, .. })),
             });
             assert_eq!(told.count(), 2, "seed {seed}: {node:?}");
         }
@@ -257,7 +257,7 @@ fn lost_first_messages_are_reported() {
         run(&mut cluster, ms(60_000));
         let reader = cluster.app(nodes[1]);
         let missed = reader.delivered.iter().map(|(_, delivery)| match delivery {
-            Delivery::Missed { count, .. } => *count,
+            Delivery::Lost(Loss::Missed { count, .. }) => *count,
             _ => 0,
         });
         let missed: u64 = missed.sum();

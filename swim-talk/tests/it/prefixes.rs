@@ -1,7 +1,7 @@
 //! Subscribers of a parent topic, whose publishers use many topics below it.
 
 use sim::{Cluster, NodeId};
-use swim_talk::{Bytes, Delivery, Dest, SendError, SubscribeOptions, TopicId, WhenFull};
+use swim_talk::{Bytes, Delivery, Dest, Loss, SendError, SubscribeOptions, TopicId, WhenFull};
 
 use crate::app::{App, Apps as _, cluster, for_each_seed, ms, run};
 
@@ -35,7 +35,7 @@ fn publish(
 /// Returns the numbers of delivered and of missed messages.
 fn account(app: &App) -> (u64, u64) {
     let missed = app.delivered.iter().map(|(_, delivery)| match delivery {
-        Delivery::Missed { count, topic, .. } => {
+        Delivery::Lost(Loss::Missed { count, topic, .. }) => {
             assert!(topic.is_under(FRAMES));
             *count
         }

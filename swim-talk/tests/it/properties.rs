@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use sim::{Cluster, NodeId, Rng};
 use swim_talk::{
-    Bytes, CallEvent, CallOptions, Delivery, Dest, StoreConfig, StoreWrite, SubscribeOptions, TopicId,
+    Bytes, CallEvent, CallOptions, Delivery, Dest, Loss, StoreConfig, StoreWrite, SubscribeOptions, TopicId,
 };
 
 use crate::app::{
@@ -121,7 +121,7 @@ fn across_partitions_each_message_arrives_in_order_or_is_reported_as_missed() {
                     assert_eq!(u64::from(message.body()[0]), next);
                     next += 1;
                 }
-                Delivery::Missed { count, .. } => next += count,
+                Delivery::Lost(Loss::Missed { count, .. }) => next += count,
                 other => panic!("{other:?}"),
             }
         }

@@ -2,7 +2,7 @@
 
 use sim::fault::{Firewall, Paths};
 use sim::{Cluster, Link, NodeId};
-use swim_talk::{Bytes, CallOptions, Delivery, Dest, SendError, SubscribeOptions, TopicId, WhenFull};
+use swim_talk::{Bytes, CallOptions, Delivery, Dest, Loss, SendError, SubscribeOptions, TopicId, WhenFull};
 
 use crate::app::{App, Apps as _, ECHO, cluster, forwarding, id, member, ms, run};
 use crate::lifetime::{flush, leave};
@@ -24,7 +24,7 @@ fn subscribe(cluster: &mut Cluster<App>, nodes: &[NodeId], when_full: WhenFull) 
 /// Returns the numbers of delivered and of missed messages.
 fn account(app: &App) -> (usize, u64) {
     let missed = app.delivered.iter().map(|(_, delivery)| match delivery {
-        Delivery::Missed { count, .. } => *count,
+        Delivery::Lost(Loss::Missed { count, .. }) => *count,
         _ => 0,
     });
     (app.messages().count(), missed.sum())

@@ -9,8 +9,8 @@ use serde::{Deserialize, Serialize};
 use sim::Cluster;
 use sim::fault::{Firewall, Paths};
 use swim_talk::{
-    Bytes, CallErrorKind, CallEvent, CallOptions, Delivery, Dest, Format, Postcard, Schema, SubscribeOptions,
-    Topic, TopicId,
+    Bytes, CallErrorKind, CallEvent, CallOptions, Delivery, Dest, Format, Loss, Postcard, Schema,
+    SubscribeOptions, Topic, TopicId,
 };
 
 use crate::app::{App, Apps as _, Members, addr, cluster, forwarding, id, member, ms, run};
@@ -75,7 +75,7 @@ fn delivered(cluster: &Cluster<App>, node: sim::NodeId) -> Vec<Result<Bytes, Str
     let delivered = &cluster.app(node).delivered;
     let read = delivered.iter().map(|(_, delivery)| match delivery {
         Delivery::Message(message) => Ok(message.body().clone()),
-        Delivery::Misfit { why, .. } => Err(why.to_string()),
+        Delivery::Lost(Loss::Unreadable { error: why, .. }) => Err(why.to_string()),
         other => panic!("{other:?}"),
     });
     read.collect()

@@ -6,7 +6,7 @@ use sim::fault::{Firewall, Paths};
 use sim::{Cluster, NodeId};
 use swim_core::{ClusterId, Config, Epoch, Instant, Local, Member, Name, Node};
 use swim_talk::{
-    Bytes, Delivery, Dest, InboxId, Raw, SendError, SubscribeOptions, Talk, TalkConfig, Topic, TopicId,
+    Bytes, Delivery, Dest, InboxId, Loss, Raw, SendError, SubscribeOptions, Talk, TalkConfig, Topic, TopicId,
     WhenFull,
 };
 
@@ -117,7 +117,7 @@ impl Members {
             Delivery::Message(message) => {
                 Item::Message(u64::from_be_bytes(*message.body().first_chunk().unwrap()))
             }
-            Delivery::Missed { count, .. } => Item::Missed(count),
+            Delivery::Lost(Loss::Missed { count, .. }) => Item::Missed(count),
             other => panic!("{other:?}"),
         })
     }

@@ -346,7 +346,7 @@ impl Program {
                 self.received.0 += 1;
                 self.received.1.push(message);
             }
-            Delivery::Missed { from, topic, count } => {
+            Delivery::Lost(swim_talk::Loss::Missed { from, topic, count }) => {
                 let Some(&from) = self.members.get(&from) else { return };
                 self.note(match topic_number(topic) {
                     EVENTS => Note::MissedEvents { from, count },

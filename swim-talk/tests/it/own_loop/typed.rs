@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
-use swim_talk::{Bytes, CallErrorKind, CallEvent, CallOptions, Dest, MessageLoss, SubscribeOptions, Topic};
+use swim_talk::{Bytes, CallErrorKind, CallEvent, CallOptions, Dest, Loss, SubscribeOptions, Topic};
 
 use super::{COUNT, DOUBLE, Loop};
 use crate::app::id;
@@ -34,10 +34,7 @@ fn a_struct_with_swapped_fields_is_refused_and_both_sides_are_warned() {
     let call = it.talks[1].call(it.now, Dest::Any, &SENT, &transfer, CallOptions::new()).unwrap();
     it.run(500);
     for _ in 0..3 {
-        assert!(matches!(
-            it.talks[0].next_message(it.now, &inbox),
-            Some(Err(MessageLoss::Unreadable { .. }))
-        ));
+        assert!(matches!(it.talks[0].next_message(it.now, &inbox), Some(Err(Loss::Unreadable { .. }))));
     }
     assert!(it.talks[0].next_request(it.now, &service).is_none());
     it.run(500);

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use sim::{Rng, Seed};
 use swim_core::Instant;
 use swim_talk::{
-    CallOptions, Delivery, Dest, Format, Postcard, RawResponse, Schema, SubscribeOptions, Talk, TopicId,
+    CallOptions, Delivery, Dest, Format, Loss, Postcard, RawResponse, Schema, SubscribeOptions, Talk, TopicId,
 };
 
 use self::drawn::{TAKES_SAMPLES, TYPE, Value};
@@ -68,7 +68,7 @@ impl Member<'_> {
             talk.open(*now, &[TOPIC.with_schema(server.call)], SubscribeOptions::new()).expect("an inbox");
         let call = talk.ask(*now, Dest::One(id(0)), topic, body, CallOptions::new()).expect("a call");
         let exchange = match talk.next_delivery(*now, inbox) {
-            Some(Delivery::Misfit { why, .. }) => (Err(why.to_string()), None),
+            Some(Delivery::Lost(Loss::Unreadable { error: why, .. })) => (Err(why.to_string()), None),
             Some(Delivery::Message(message)) => {
                 let sender = message.sender_schema().expect("a schema");
                 TYPE.set(Some(server.ty));

@@ -112,7 +112,7 @@ impl<N: Number> Process<N> {
                 let from = this.name_of(received.from);
                 let item = match received.value {
                     Ok(order) => Item::Message(order.number.position(), received.stamp.map(Stamp::get)),
-                    Err(Loss::Missed(count)) => Item::Missed { from, count },
+                    Err(Loss::Missed { count, .. }) => Item::Missed { from, count },
                     Err(loss) => Item::Unreadable { from, why: loss.to_string() },
                 };
                 let (now, is_message) = (this.now(), matches!(item, Item::Message(..)));
