@@ -492,12 +492,12 @@ impl Replies {
                 self.called.insert(from);
                 None
             }
-            TypedCallEvent::Fault(Some(from), why) => {
+            TypedCallEvent::Error(Some(from), why) => {
                 let reply = of(from, None, Some(with_member(fault(&why), name_of(handle, from))));
                 self.called.insert(from);
                 Some(vec![reply])
             }
-            TypedCallEvent::Fault(None, why) => {
+            TypedCallEvent::Error(None, why) => {
                 let reply = (None, None, Some(info.fault(handle, &why)));
                 self.has_failed = true;
                 Some(vec![reply])

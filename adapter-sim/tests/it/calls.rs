@@ -63,7 +63,7 @@ fn a_stream_ends_with_an_error_if_its_own_member_ends_first() {
     for to in [|| Dest::Any, || Dest::All] {
         for leaves in [true, false] {
             let items = items_of_a_stream(to, 100, leaves);
-            let Some((TypedCallEvent::Fault(_, error), rows)) = items.split_last() else {
+            let Some((TypedCallEvent::Error(_, error), rows)) = items.split_last() else {
                 panic!("{items:?}")
             };
             assert_eq!(error.kind(), CallErrorKind::Lost);
@@ -78,7 +78,7 @@ fn a_complete_stream_has_no_error_if_it_is_read_after_the_end_of_its_member() {
         for leaves in [true, false] {
             let items = items_of_a_stream(to, 3, leaves);
             assert!(matches!(items[3], TypedCallEvent::End(_)), "{items:?}");
-            assert!(!items.iter().any(|item| matches!(item, TypedCallEvent::Fault(..))), "{items:?}");
+            assert!(!items.iter().any(|item| matches!(item, TypedCallEvent::Error(..))), "{items:?}");
         }
     }
 }
@@ -509,7 +509,7 @@ fn a_call_to_the_nearest_members_counts_only_servers() {
             let mut events =
                 cluster.ask_many(Dest::Nearest(count), &WORK, &String::new(), CallOptions::new());
             while let Some(event) = events.next().await {
-                assert!(!matches!(event, TypedCallEvent::Fault(..)), "{event:?}");
+                assert!(!matches!(event, TypedCallEvent::Error(..)), "{event:?}");
             }
         }
         pending().await

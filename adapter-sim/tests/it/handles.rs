@@ -58,7 +58,7 @@ fn caller_and_answering_member_know_each_other() {
                 Err(fault) => {
                     assert_eq!((fault.kind(), fault.member()), (CallErrorKind::Refused, Some(server)));
                     let mut replies = cluster.ask_many(Dest::All, &WHO, &(), CallOptions::new());
-                    let Some(TypedCallEvent::Fault(Some(_), fault)) = replies.next().await else {
+                    let Some(TypedCallEvent::Error(Some(_), fault)) = replies.next().await else {
                         panic!("a fault")
                     };
                     assert_eq!(fault.member(), Some(server));

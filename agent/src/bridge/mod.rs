@@ -125,7 +125,7 @@ fn raw_topic(topic: TopicId) -> Topic<Bytes, Bytes, Raw> {
 }
 
 fn respond(ours: &Handle, request: RequestId, response: Result<Vec<u8>, CallError>) {
-    let response = response.map_or_else(RawResponse::Fault, |body| RawResponse::Last(body.into()));
+    let response = response.map_or_else(RawResponse::Error, |body| RawResponse::Last(body.into()));
     // Fails if the caller no longer waits.
     let _late = ours.with(|talk, now| talk.answer(now, request, response));
 }

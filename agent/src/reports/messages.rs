@@ -324,7 +324,7 @@ impl Answers {
                 CallEvent::Answer { from, body, .. } => {
                     return Some((from, QueryReply::Answer(body.to_vec())));
                 }
-                CallEvent::Fault(Some(from), fault) => match fault.kind() {
+                CallEvent::Error(Some(from), fault) => match fault.kind() {
                     CallErrorKind::Refused if fault.message() == NO_RESPONSE => {}
                     CallErrorKind::Refused => {
                         return Some((from, QueryReply::Failed(fault.message().into())));
@@ -333,7 +333,7 @@ impl Answers {
                     _ => return Some((from, QueryReply::Unknown(fault.to_string()))),
                 },
                 CallEvent::Done { unanswered, .. } => *self.unanswered.lock() = Some(unanswered),
-                CallEvent::Fault(None, _) => return None,
+                CallEvent::Error(None, _) => return None,
                 _ => {}
             }
         }
@@ -372,7 +372,7 @@ impl Drop for Query {
         let failure = self.failure.lock().take();
         // Has no effect after a response.
         let _late =
-            self.answer(RawResponse::Fault(CallError::refused(failure.as_deref().unwrap_or(NO_RESPONSE))));
+            self.answer(RawResponse::Error(CallError::refused(failure.as_deref().unwrap_or(NO_RESPONSE))));
     }
 }
 

@@ -381,7 +381,7 @@ impl ConnectedNode for Rollout {
                         let member = talk.node().member_by_id(from).expect("it was asked");
                         responses.push((member.name().to_string(), body.to_vec()));
                     }
-                    CallEvent::Done { .. } | CallEvent::Fault(None, _) => return true,
+                    CallEvent::Done { .. } | CallEvent::Error(None, _) => return true,
                     _ => {}
                 }
             }

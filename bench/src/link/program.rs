@@ -83,7 +83,7 @@ pub(super) fn download(near: &Handle<Talk>, from: &str, parts: usize) -> Respons
 pub(super) async fn next_part(parts: &mut Responses<Bytes, Raw>) -> Outcome<Option<usize>> {
     match parts.next().await {
         Some(TypedCallEvent::Answer { value, .. }) => Ok(Some(value.len())),
-        Some(TypedCallEvent::Fault(_, error)) => Err(error.into()),
+        Some(TypedCallEvent::Error(_, error)) => Err(error.into()),
         _ => Ok(None),
     }
 }

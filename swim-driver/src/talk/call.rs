@@ -21,7 +21,7 @@ pub struct Call<A, F = Postcard> {
 
 /// A call of several members, as a stream of their responses. Dropping it cancels the call.
 ///
-/// If this member leaves or stops before the call has ended, the last item is a [`Fault`](TypedCallEvent::Fault) without a
+/// If this member leaves or stops before the call has ended, the last item is an [`Error`](TypedCallEvent::Error) without a
 /// member, of the kind [`Lost`](CallErrorKind::Lost).
 #[must_use = "dropping it cancels the call"]
 pub struct Responses<A, F = Postcard> {
@@ -54,10 +54,10 @@ pub enum TypedCallEvent<A> {
     /// The member has sent its last response. Only for handlers with [several](super::ResponseSender).
     End(MemberId),
     /// The member failed to respond, or to complete its responses.
-    Fault(Option<MemberId>, CallError),
+    Error(Option<MemberId>, CallError),
     /// The last item of a call of several members.
     Done {
-        /// Members that did not respond in time, except for those with a `Fault`.
+        /// Members that did not respond in time, except for those with an `Error`.
         unanswered: Vec<MemberId>,
     },
 }
@@ -166,16 +166,16 @@ impl<A, F: Format<A>> Stream for Responses<A, F> {
 
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         let Some((shared, call)) = &self.open.call else {
-            return Poll::Ready(self.open.fault.take().map(|fault| TypedCallEvent::Fault(None, fault)));
+            return Poll::Ready(self.open.fault.take().map(|fault| TypedCallEvent::Error(None, fault)));
         };
         let reply = ready!(shared.poll_reply(call.id(), cx, &|talk, now| talk.next_call_event(now, call)));
         let Some(reply) = reply else {
             self.open.call = None;
-            return Poll::Ready(Some(TypedCallEvent::Fault(None, ended())));
+            return Poll::Ready(Some(TypedCallEvent::Error(None, ended())));
         };
         let is_last = match &reply {
             CallEvent::Answer { last, .. } => self.open.is_one && *last,
-            CallEvent::End(_) | CallEvent::Fault(..) => self.open.is_one,
+            CallEvent::End(_) | CallEvent::Error(..) => self.open.is_one,
             reply => matches!(reply, CallEvent::Done { .. }),
         };
         let event = match reply {
@@ -183,11 +183,11 @@ impl<A, F: Format<A>> Stream for Responses<A, F> {
             CallEvent::End(member) => TypedCallEvent::End(member),
             CallEvent::Answer { from, body, .. } => match call.decode(from, body) {
                 Ok(value) => TypedCallEvent::Answer { from, value },
-                Err(error) => TypedCallEvent::Fault(Some(from), error),
+                Err(error) => TypedCallEvent::Error(Some(from), error),
             },
             CallEvent::Done { unanswered } => TypedCallEvent::Done { unanswered },
-            CallEvent::Fault(member, fault) => TypedCallEvent::Fault(member, fault),
-            _ => TypedCallEvent::Fault(None, CallErrorKind::CodecError.into()),
+            CallEvent::Error(member, fault) => TypedCallEvent::Error(member, fault),
+            _ => TypedCallEvent::Error(None, CallErrorKind::CodecError.into()),
         };
         if is_last {
             self.open.call = None;

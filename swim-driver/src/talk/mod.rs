@@ -296,7 +296,7 @@ impl Handle<Talk> {
     /// while let Some(reply) = replies.next().await {
     ///     match reply {
     ///         TypedCallEvent::Answer { from, value } => println!("{from:?}: {value}"),
-    ///         TypedCallEvent::Fault(_, fault) => println!("{fault}"),
+    ///         TypedCallEvent::Error(_, error) => println!("{error}"),
     ///         _ => {}
     ///     }
     /// }

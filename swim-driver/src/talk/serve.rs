@@ -203,7 +203,7 @@ impl<Q, A, F: Format<Q> + Format<A>> Requests<Q, A, F> {
                     };
                     return Poll::Ready(Some(Incoming { value, pending }));
                 }
-                Some((Err(error), request)) => shared.answer(request.id(), RawResponse::Fault(error.into())),
+                Some((Err(error), request)) => shared.answer(request.id(), RawResponse::Error(error.into())),
                 None => {}
             }
         }
@@ -307,7 +307,7 @@ impl<Q, A, F: Format<A>> Incoming<Q, A, F> {
         if let Some(result) = pending.until_cancelled(handler(value, answers)).await {
             pending
                 .end(result.map_or_else(
-                    |fault| RawResponse::Fault(fault.into_handler_error()),
+                    |fault| RawResponse::Error(fault.into_handler_error()),
                     |()| RawResponse::End,
                 ))
                 .await;
@@ -335,7 +335,7 @@ impl<A, F: Format<A>> PendingRequest<A, F> {
             trace_message("a response", body);
         }
         self.is_answered = true;
-        self.shared.answer(self.request.id(), answer.map_or_else(RawResponse::Fault, RawResponse::Last));
+        self.shared.answer(self.request.id(), answer.map_or_else(RawResponse::Error, RawResponse::Last));
     }
 }
 
@@ -374,7 +374,7 @@ impl<A, F> Drop for PendingRequest<A, F> {
         if !self.is_answered && !self.shared.has_runtime_ended() {
             let fault = CallError::refused("the handler ended without a response");
             self.shared
-                .while_lent(|talk, now| talk.answer(now, self.request.id(), RawResponse::Fault(fault)));
+                .while_lent(|talk, now| talk.answer(now, self.request.id(), RawResponse::Error(fault)));
         }
         // Removes the waker of `poll_cancelled`, because the machine may never report the number.
         if *self.has_waited.get_mut() {

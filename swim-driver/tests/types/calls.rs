@@ -74,7 +74,7 @@ fn requests_and_responses_arrive_equal_or_are_refused() {
             assert!(matches!(part, Some(TypedCallEvent::Answer { value: (_, 5), .. })), "{part:?}");
             let changed = Topic::<(), Stock<i32>>::new("many");
             let part = member.ask_many(Dest::Any, &changed, &(), CallOptions::new()).next().await;
-            assert!(matches!(part, Some(TypedCallEvent::Fault(..))), "{part:?}");
+            assert!(matches!(part, Some(TypedCallEvent::Error(..))), "{part:?}");
             done.replace(true);
             future::pending().await
         }

@@ -112,13 +112,13 @@ impl Forwarded {
                 };
                 (from, Payload::new(header, body))
             }
-            CallEvent::Fault(Some(from), error) => (from, Payload::error(call, &error)),
+            CallEvent::Error(Some(from), error) => (from, Payload::error(call, &error)),
             CallEvent::End(from) => {
                 let part = last_part(from).unwrap_or_default();
                 (from, Payload::new(Header::End { call, part, load: 0 }, Bytes::new()))
             }
             CallEvent::Ack(from) => (from, Payload::new(Header::Ack { call }, Bytes::new())),
-            CallEvent::Fault(None, _) | CallEvent::Done { .. } => return,
+            CallEvent::Error(None, _) | CallEvent::Done { .. } => return,
         };
         let response = cx.wrap(from, 1, &[], response.encode()).on_topic(open.topic.raw());
         // Parts stay on one lane, so that none overtakes another.

@@ -413,7 +413,7 @@ impl World {
             let history = self.history(id);
             demand(!history.has_ended && !history.is_dropped, "one end: a reply follows the end")?;
             history.has_ended = !is_many || matches!(reply, CallEvent::Done { .. });
-            if let CallEvent::Fault(member, error) = reply
+            if let CallEvent::Error(member, error) = reply
                 && !error.kind().may_have_run()
             {
                 match member.filter(|_| is_many) {

@@ -166,7 +166,7 @@ impl CallOptions {
 }
 
 /// A result of a call. A call to one member ends with its last [`Answer`](Self::Answer), with [`End`](Self::End) or
-/// with a [`Fault`](Self::Fault); a call to many members ends with [`Done`](Self::Done).
+/// with an [`Error`](Self::Error); a call to many members ends with [`Done`](Self::Done).
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum CallEvent {
@@ -184,7 +184,7 @@ pub enum CallEvent {
     /// The response in parts is complete. Only with [`CallOptions::in_parts`].
     End(MemberId),
     /// The request has failed, at this member if one was asked.
-    Fault(Option<MemberId>, CallError),
+    Error(Option<MemberId>, CallError),
     /// All members have responded or failed, or the call has timed out.
     Done {
         /// Members that have not responded in time. Those that have failed are not included: each has its own error.
@@ -194,6 +194,6 @@ pub enum CallEvent {
 
 impl CallEvent {
     pub(crate) fn error(member: Option<MemberId>, error: CallError) -> Self {
-        Self::Fault(member, error.of(member))
+        Self::Error(member, error.of(member))
     }
 }

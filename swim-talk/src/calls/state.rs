@@ -408,7 +408,7 @@ impl Call {
         let mut reply = self.corrected(reply);
         if matches!(&self.state, State::FanOut(attempts) if !attempts.is_empty()) {
             // Rule "truthful errors".
-            if let CallEvent::Fault(_, error) = &mut reply {
+            if let CallEvent::Error(_, error) = &mut reply {
                 error.mark_partial();
             }
             return Verdict::Reply(reply);
@@ -448,7 +448,7 @@ impl Call {
 
     /// Rule "truthful errors": replaces an error that says the request has not run, if an earlier attempt may have run.
     fn corrected(&self, reply: CallEvent) -> CallEvent {
-        let CallEvent::Fault(member, error) = &reply else { return reply };
+        let CallEvent::Error(member, error) = &reply else { return reply };
         let lost = self.lost.iter().find(|&&lost| !self.to.is_many() || *member == Some(lost));
         match lost {
             Some(&lost) if !error.kind().may_have_run() => {

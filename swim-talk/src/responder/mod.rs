@@ -49,7 +49,7 @@ pub enum RawResponse {
     /// The end of a response in parts.
     End,
     /// The request has failed.
-    Fault(CallError),
+    Error(CallError),
 }
 
 #[derive(Default)]
@@ -106,7 +106,7 @@ impl Responder {
             Compatibility::Incompatible(why) => {
                 if let Some(request) = message.request {
                     let error = CallError::new(CallErrorKind::CodecError, &why.to_string());
-                    let _answered = self.answer(cx, request.id, RawResponse::Fault(error));
+                    let _answered = self.answer(cx, request.id, RawResponse::Error(error));
                 } else {
                     cx.discard(Discard::Unreadable(inbox.0), message.from, 1, &why);
                 }
@@ -178,7 +178,7 @@ impl Responder {
             }
             return Err(ResponseError::Closed);
         };
-        if let RawResponse::Fault(error) = &answer
+        if let RawResponse::Error(error) = &answer
             && (call.is_some() || !self.was_reported(request.0))
         {
             if error.kind() == CallErrorKind::CodecError {
@@ -193,7 +193,7 @@ impl Responder {
                     self.drop_part(cx, request.0, &body);
                 }
                 RawResponse::Part(_) => {}
-                RawResponse::Last(_) | RawResponse::End | RawResponse::Fault(_) => {
+                RawResponse::Last(_) | RawResponse::End | RawResponse::Error(_) => {
                     self.end_request(cx, request.0);
                 }
             }
@@ -218,7 +218,7 @@ impl Responder {
                     &CallError::refused("the handler streams its response; use `ask_many`"),
                 ),
             },
-            RawResponse::Fault(error) => Payload::error(call, &error),
+            RawResponse::Error(error) => Payload::error(call, &error),
         };
         let payload = payload.on_topic(topic);
         let payload = if Some(inbox) == cx.served_while_leaving { payload.into_control() } else { payload };
@@ -316,7 +316,7 @@ impl Responder {
     /// Rejects the requests of a closed inbox that were not delivered.
     pub(crate) fn on_inbox_closed(&mut self, cx: &mut Context, inbox: InboxId) {
         if let Some(request) = cx.schemas.take_held(inbox.0).and_then(|held| held.request) {
-            let _answered = self.answer(cx, request.id, RawResponse::Fault(CallErrorKind::NoHandler.into()));
+            let _answered = self.answer(cx, request.id, RawResponse::Error(CallErrorKind::NoHandler.into()));
         }
         for (peer, call) in self.end_queued(cx, |other| other == inbox.0) {
             reject(cx, peer, call, &CallErrorKind::NoHandler.into());

@@ -371,7 +371,7 @@ impl Fetcher {
                 CallEvent::Answer { body, last, .. } => (call.add(cx.now, &body, max_bytes), last),
                 CallEvent::End(_) => (None, true),
                 CallEvent::Ack(_) => continue,
-                CallEvent::Fault(..) | CallEvent::Done { .. } => {
+                CallEvent::Error(..) | CallEvent::Done { .. } => {
                     self.end_call(cx);
                     return None;
                 }

@@ -641,7 +641,7 @@ impl Talk {
     fn take_reply(&mut self, now: Instant, call: CallId) -> Option<CallEvent> {
         self.begin(now);
         let reply = match self.calls.next_reply(&mut self.cx, call) {
-            Some(CallEvent::Fault(member, error)) => Some(CallEvent::Fault(member, error.into_result())),
+            Some(CallEvent::Error(member, error)) => Some(CallEvent::Error(member, error.into_result())),
             reply => reply,
         };
         if reply.is_some() {
@@ -651,7 +651,7 @@ impl Talk {
         reply
     }
 
-    /// Responds to a request, which ends with [`RawResponse::Last`], [`RawResponse::End`] or [`RawResponse::Fault`].
+    /// Responds to a request, which ends with [`RawResponse::Last`], [`RawResponse::End`] or [`RawResponse::Error`].
     ///
     /// A whole response waits while the queue to its caller is full, and counts as
     /// [active](SubscribeOptions::max_active) until then.
@@ -675,7 +675,7 @@ impl Talk {
         self.begin(now);
         let answer = match answer {
             // It may say that the nested handler has not run, but this one has.
-            RawResponse::Fault(error) if error.is_result() => RawResponse::Fault(error.into_handler_error()),
+            RawResponse::Error(error) if error.is_result() => RawResponse::Error(error.into_handler_error()),
             answer => answer,
         };
         let answered = self.responder.answer(&mut self.cx, request, answer);

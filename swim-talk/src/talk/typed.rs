@@ -179,7 +179,7 @@ impl Talk {
             match service.decode(self.next_delivery(now, service.id)?) {
                 Some((Ok(value), request)) => return Some((value, request)),
                 Some((Err(error), request)) => {
-                    let _sent = self.answer(now, request.id(), RawResponse::Fault(error.into()));
+                    let _sent = self.answer(now, request.id(), RawResponse::Error(error.into()));
                 }
                 None => {}
             }
@@ -221,7 +221,7 @@ impl Talk {
     ) {
         let response = match result.and_then(|value| Ok(request.encode(&value)?)) {
             Ok(body) => RawResponse::Last(body),
-            Err(error) => RawResponse::Fault(error.into_handler_error()),
+            Err(error) => RawResponse::Error(error.into_handler_error()),
         };
         let _sent = self.answer(now, request.id(), response);
     }
@@ -286,9 +286,9 @@ impl Talk {
 
     fn next_named_reply(&mut self, now: Instant, call: CallId, topic: &'static str) -> Option<CallEvent> {
         match self.take_reply(now, call) {
-            Some(CallEvent::Fault(member, error)) => {
+            Some(CallEvent::Error(member, error)) => {
                 self.warn_of_call(call, topic);
-                Some(CallEvent::Fault(member, error.on(topic)))
+                Some(CallEvent::Error(member, error.on(topic)))
             }
             reply => reply,
         }

@@ -194,8 +194,8 @@ impl<A, F: Format<A>> TypedCall<A, F> {
             CallEvent::Answer { from, body, last: true } => {
                 self.decode(from, body).map(|value| (value, from))
             }
-            CallEvent::Fault(_, error) if error.is_partial_rejection() => return None,
-            CallEvent::Fault(_, error) => Err(error),
+            CallEvent::Error(_, error) if error.is_partial_rejection() => return None,
+            CallEvent::Error(_, error) => Err(error),
             CallEvent::Done { unanswered } if unanswered.is_empty() => {
                 Err(CallError::from(CallErrorKind::NoHandler).into_result())
             }

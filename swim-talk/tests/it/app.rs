@@ -160,9 +160,9 @@ impl App {
         let body = self.response.clone().unwrap_or(echo);
         let is_open = self.talk.is_open(request);
         let answer = match self.busy {
-            Some(why) => RawResponse::Fault(CallError::new(CallErrorKind::Busy, why)),
+            Some(why) => RawResponse::Error(CallError::new(CallErrorKind::Busy, why)),
             None if self.ends_streams => RawResponse::End,
-            None => failure.map_or(RawResponse::Last(body), |kind| RawResponse::Fault(kind.into())),
+            None => failure.map_or(RawResponse::Last(body), |kind| RawResponse::Error(kind.into())),
         };
         let sent = self.talk.answer(now, request, answer);
         assert_eq!(sent != Err(ResponseError::Closed), is_open);
@@ -219,7 +219,7 @@ impl App {
             let has_ended = match reply {
                 CallEvent::Done { .. } => true,
                 CallEvent::Answer { last, .. } => last && !is_many,
-                CallEvent::Fault(..) => !is_many,
+                CallEvent::Error(..) => !is_many,
                 _ => false,
             };
             if has_ended {

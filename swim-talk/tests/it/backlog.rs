@@ -60,7 +60,7 @@ fn a_member_has_at_most_1024_calls_at_one_service_and_further_ones_end_as_busy()
     for &call in &calls[1_024..] {
         let reply = cluster.app(nodes[0]).reply(call);
         let is_busy =
-            matches!(reply, Some(CallEvent::Fault(_, fault)) if fault.kind() == CallErrorKind::Busy);
+            matches!(reply, Some(CallEvent::Error(_, fault)) if fault.kind() == CallErrorKind::Busy);
         assert!(is_busy, "{reply:?}");
     }
 }
@@ -128,7 +128,7 @@ fn a_busy_member_is_reported_at_the_deadline() {
     let rejected = cluster.ask(nodes[0], Dest::One(id(1)), ECHO, "rejected", ask(5_000));
     run(&mut cluster, ms(10_000));
     let (at, reply) = &cluster.app(nodes[0]).replies[&rejected][0];
-    let CallEvent::Fault(Some(from), fault) = reply else { panic!("{reply:?}") };
+    let CallEvent::Error(Some(from), fault) = reply else { panic!("{reply:?}") };
     assert_eq!((*from, fault.kind(), at.since(begun).as_millis()), (id(1), CallErrorKind::Busy, 5_100));
     assert_eq!(runs.borrow().get(&(Bytes::from("rejected"), id(1))), None);
     assert!([running, queued].iter().all(|&call| cluster.app(nodes[0]).reply(call).is_none()));
@@ -189,7 +189,7 @@ fn calls_that_wait_behind_others_report_the_same_cause() {
     for call in [first, behind] {
         let reply = cluster.app(nodes[0]).reply(call);
         assert!(
-            matches!(reply, Some(CallEvent::Fault(_, fault)) if fault.message() == "its disk is full"),
+            matches!(reply, Some(CallEvent::Error(_, fault)) if fault.message() == "its disk is full"),
             "{reply:?}"
         );
     }
@@ -208,7 +208,7 @@ fn a_call_to_any_member_waits_when_the_last_one_has_just_been_declared_dead() {
     }
     run(&mut cluster, ms(100));
     assert!(
-        calls.iter().all(|&call| matches!(cluster.app(nodes[0]).reply(call), Some(CallEvent::Fault(..))))
+        calls.iter().all(|&call| matches!(cluster.app(nodes[0]).reply(call), Some(CallEvent::Error(..))))
     );
 }
 
@@ -291,6 +291,6 @@ fn a_call_to_an_absent_member_fails_after_its_wait_also_if_the_members_change_ju
     cluster.with(nodes[0], |app, now| app.talk.set(now, "role", b"web").unwrap());
     cluster.resume(nodes[0]);
     run(&mut cluster, ms(100));
-    let Some(CallEvent::Fault(_, error)) = cluster.app(nodes[0]).reply(call) else { panic!("no error") };
+    let Some(CallEvent::Error(_, error)) = cluster.app(nodes[0]).reply(call) else { panic!("no error") };
     assert_eq!(error.kind(), CallErrorKind::Unreachable);
 }

@@ -132,7 +132,7 @@ fn a_call_is_cancelled_and_a_request_rejected_while_all_queues_are_full() {
     let rejected = cluster.ask(nodes[1], Dest::One(id(0)), ROWS, "all", CallOptions::new());
     run(&mut cluster, ms(200));
     assert!(!cluster.app(nodes[1]).talk.is_open(request.id()));
-    assert!(matches!(cluster.app(nodes[1]).reply(rejected), Some(CallEvent::Fault(..))));
+    assert!(matches!(cluster.app(nodes[1]).reply(rejected), Some(CallEvent::Error(..))));
 }
 
 #[test]

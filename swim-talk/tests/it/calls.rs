@@ -80,7 +80,7 @@ fn a_call_without_a_handler_ends_with_the_reason() {
     run(&mut cluster, ms(2));
     let app = cluster.app(nodes[0]);
     let kind = |call| match app.reply(call) {
-        Some(CallEvent::Fault(_, fault)) => Some(fault.kind()),
+        Some(CallEvent::Error(_, fault)) => Some(fault.kind()),
         _ => None,
     };
     assert_eq!(
@@ -112,7 +112,7 @@ fn a_call_ends_at_its_timeout() {
     assert_eq!(cluster.app(nodes[0]).reply(call), None);
     run(&mut cluster, ms(2));
     let app = cluster.app(nodes[0]);
-    assert_eq!(app.reply(call), Some(&CallEvent::Fault(Some(id(1)), CallErrorKind::TimedOut.into())));
+    assert_eq!(app.reply(call), Some(&CallEvent::Error(Some(id(1)), CallErrorKind::TimedOut.into())));
 }
 
 #[test]
@@ -183,7 +183,7 @@ fn a_call_ends_at_a_limit_of_unread_parts() {
     let replies: Vec<_> = cluster
         .with(nodes[0], |app, now| std::iter::from_fn(|| app.talk.next_reply(now, call)).collect())
         .unwrap();
-    let Some((CallEvent::Fault(Some(from), fault), parts)) = replies.split_last() else {
+    let Some((CallEvent::Error(Some(from), fault), parts)) = replies.split_last() else {
         panic!("{}", replies.len())
     };
     assert_eq!(
@@ -248,7 +248,7 @@ fn replies_of_leaving(leave_time: Duration, leave: fn(&mut Talk, Instant)) -> [C
 #[test]
 fn a_leaving_member_finishes_its_requests_within_the_limit() {
     let is_lost = |reply: &CallEvent| match reply {
-        CallEvent::Fault(_, fault) => fault.kind() == CallErrorKind::Lost,
+        CallEvent::Error(_, fault) => fault.kind() == CallErrorKind::Lost,
         _ => false,
     };
     let [job, _] = replies_of_leaving(ms(1_000), Talk::leave);
@@ -262,7 +262,7 @@ fn a_leaving_member_finishes_its_requests_within_the_limit() {
 #[test]
 fn a_leaving_member_rejects_new_requests() {
     let [_, late] = replies_of_leaving(ms(4_000), Talk::leave);
-    let CallEvent::Fault(_, fault) = late else { panic!("{late:?}") };
+    let CallEvent::Error(_, fault) = late else { panic!("{late:?}") };
     // On this kind, callers of every release ask another member.
     assert_eq!(fault.kind(), CallErrorKind::Busy);
     assert_eq!(fault.to_string(), "the member did not accept the request: it is leaving the cluster");
@@ -285,7 +285,7 @@ fn a_request_that_a_leaving_member_refuses_the_second_time_may_have_run() {
     run(&mut cluster, ms(10_000));
     let reply = cluster.app(nodes[0]).reply(job).expect("each call ends");
     assert!(
-        matches!(reply, CallEvent::Fault(Some(_), fault) if fault.kind() == CallErrorKind::Lost),
+        matches!(reply, CallEvent::Error(Some(_), fault) if fault.kind() == CallErrorKind::Lost),
         "{reply:?}"
     );
 }

@@ -103,7 +103,7 @@ fn a_response_that_should_run_to_its_end_does_not_stall_when_its_caller_loses_th
     assert!(pair.cluster.run_until(until, has_broken).is_some());
     pair.cluster.network.repair();
     run(&mut pair.cluster, ms(1_000));
-    assert!(matches!(pair.cluster.app(caller).reply(call), Some(CallEvent::Fault(..))));
+    assert!(matches!(pair.cluster.app(caller).reply(call), Some(CallEvent::Error(..))));
     // If the callee has noticed the break before the cancellation, the handler runs until its credit is used up.
     pair.cluster.with(callee, |app, now| {
         let part = || RawResponse::Part(long().into());

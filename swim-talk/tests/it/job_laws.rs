@@ -36,7 +36,7 @@ impl Queue {
 
     fn error(&self, call: usize) -> Option<&CallError> {
         match self.reply(call) {
-            Some((_, CallEvent::Fault(_, error))) => Some(error),
+            Some((_, CallEvent::Error(_, error))) => Some(error),
             _ => None,
         }
     }
@@ -143,7 +143,7 @@ fn under_any_overload_the_workers_stay_productive() {
         for (call, (.., body)) in queue.calls.iter().enumerate() {
             match queue.reply(call).filter(|(at, _)| *at >= from) {
                 Some((_, CallEvent::Answer { .. })) => useful += length_of(body),
-                Some((_, CallEvent::Fault(_, error))) if error.kind() == CallErrorKind::Busy => {
+                Some((_, CallEvent::Error(_, error))) if error.kind() == CallErrorKind::Busy => {
                     assert!(!begun.contains(body), "broken law: productive, a busy call has begun");
                     busy += 1;
                 }

@@ -304,7 +304,7 @@ fn a_worker_that_leaves_loses_only_jobs_that_have_begun() {
         queue.cluster.with(queue.nodes[1], |app, now| app.talk.leave(now));
         queue.run(130_000);
         for (_, call, body) in &queue.calls {
-            if let Some(CallEvent::Fault(_, error)) = queue.cluster.app(queue.nodes[0]).reply(*call) {
+            if let Some(CallEvent::Error(_, error)) = queue.cluster.app(queue.nodes[0]).reply(*call) {
                 let has_begun = queue.runs.borrow().contains_key(&(body.clone(), id(1)));
                 assert_eq!(error.kind().may_have_run(), has_begun, "{error}");
             }
@@ -341,7 +341,7 @@ fn a_call_that_finds_no_free_worker_in_time_has_not_run() {
     queue.run(20_000);
     let reply = queue.cluster.app(queue.nodes[0]).reply(call);
     assert!(
-        matches!(reply, Some(CallEvent::Fault(_, error)) if error.kind() == CallErrorKind::Busy),
+        matches!(reply, Some(CallEvent::Error(_, error)) if error.kind() == CallErrorKind::Busy),
         "{reply:?}"
     );
     queue.end();
@@ -514,7 +514,7 @@ fn a_call_that_gets_a_slot_in_its_last_milliseconds_ends_as_busy() {
     queue.run(3_000);
     let app = queue.cluster.app(queue.nodes[0]);
     let may_have_run = |(_, call, _): &&(usize, CallId, Bytes)| match app.reply(*call) {
-        Some(CallEvent::Fault(_, error)) => error.kind().may_have_run(),
+        Some(CallEvent::Error(_, error)) => error.kind().may_have_run(),
         other => panic!("{other:?}"),
     };
     // The first one with enough time begins, and is cancelled. That frees the slot for the next one.

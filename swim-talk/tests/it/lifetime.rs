@@ -405,7 +405,7 @@ fn a_borrowed_condition_before_the_join_selects_no_member_and_says_why() {
     }
     assert!(matches!(join_warnings(&mut cluster, script)[..], [only] if only.contains("`Dest::matching`")));
     let call = cluster.ask(script, Dest::AnyWhere(&|_| true), ECHO, "call", CallOptions::new());
-    let Some(CallEvent::Fault(_, error)) = cluster.app(script).reply(call) else { panic!("no error") };
+    let Some(CallEvent::Error(_, error)) = cluster.app(script).reply(call) else { panic!("no error") };
     assert_eq!((error.kind(), error.message()), (CallErrorKind::NoHandler, "this member has not joined yet"));
     assert_eq!(leave(&mut cluster, script, None).1, None);
     assert!(cluster.app(nodes[1]).bodies().is_empty());
@@ -420,7 +420,7 @@ fn a_call_that_times_out_before_the_join_names_the_seed() {
     let script = script(&mut cluster, &runs);
     let call = cluster.ask(script, Dest::Any, ECHO, "call", CallOptions::new().timeout(ms(1_000)));
     run(&mut cluster, ms(1_000));
-    let Some(CallEvent::Fault(_, error)) = cluster.app(script).reply(call) else { panic!("no error") };
+    let Some(CallEvent::Error(_, error)) = cluster.app(script).reply(call) else { panic!("no error") };
     assert_eq!(error.kind(), CallErrorKind::Unreachable);
     assert!(
         error.message().starts_with("this member has not joined yet: cannot join through 10.0.0."),
@@ -509,7 +509,7 @@ fn without_a_seed_each_operation_ends_with_an_error_that_names_it() {
     cluster.tell(script, Dest::All, NEWS, body(1)).unwrap();
     let call = cluster.ask(script, Dest::Any, ECHO, "call", CallOptions::new().timeout(ms(10_000)));
     run(&mut cluster, ms(6_000));
-    let Some(CallEvent::Fault(_, error)) = cluster.app(script).reply(call) else { panic!("no error") };
+    let Some(CallEvent::Error(_, error)) = cluster.app(script).reply(call) else { panic!("no error") };
     assert!(error.to_string().contains("cannot join through 10.0.0."), "{error}");
     assert_eq!(
         cluster.with(script, |app, _| app.talk.wait_for_stores()).unwrap(),
@@ -729,7 +729,7 @@ fn the_exit_of_a_member_without_the_topic_delays_no_call() {
     run(&mut cluster, ms(500));
     let call = cluster.ask(caller, Dest::Any, NEWS, "call", CallOptions::new());
     run(&mut cluster, ms(1_100));
-    let Some(CallEvent::Fault(_, error)) = cluster.app(caller).reply(call) else { panic!("no error") };
+    let Some(CallEvent::Error(_, error)) = cluster.app(caller).reply(call) else { panic!("no error") };
     assert_eq!(error.kind(), CallErrorKind::NoHandler);
 }
 

@@ -180,7 +180,7 @@ fn a_broken_link_ends_its_calls_and_is_replaced() {
     run(&mut cluster, ms(100));
     let reply = cluster.app(nodes[0]).reply(lost).cloned();
     assert!(
-        matches!(&reply, Some(CallEvent::Fault(_, fault)) if fault.kind() == swim_talk::CallErrorKind::Lost),
+        matches!(&reply, Some(CallEvent::Error(_, fault)) if fault.kind() == swim_talk::CallErrorKind::Lost),
         "{reply:?}"
     );
     drop(machine);
@@ -369,7 +369,7 @@ fn a_member_that_no_other_can_reach_is_unreachable() {
     run(&mut cluster, ms(1));
     let app = cluster.app(nodes[0]);
     // At that moment, a relay may be trying.
-    let Some(CallEvent::Fault(Some(from), fault)) = app.reply(call) else { panic!("{:?}", app.reply(call)) };
+    let Some(CallEvent::Error(Some(from), fault)) = app.reply(call) else { panic!("{:?}", app.reply(call)) };
     assert!(
         *from == id(1) && matches!(fault.kind(), CallErrorKind::Unreachable | CallErrorKind::TimedOut),
         "{fault}"
@@ -387,7 +387,7 @@ fn a_member_uses_no_relay_after_an_outage() {
     let call =
         cluster.ask(nodes[3], Dest::One(id(1)), ECHO, "during", CallOptions::default().timeout(ms(5_000)));
     run(&mut cluster, ms(9_000));
-    assert!(matches!(cluster.app(nodes[3]).reply(call), Some(CallEvent::Fault(..))));
+    assert!(matches!(cluster.app(nodes[3]).reply(call), Some(CallEvent::Error(..))));
     cluster.network.rejoin(nodes[3]);
     run(&mut cluster, ms(20_000));
     let forwarded = |cluster: &Cluster<App>| -> u64 {

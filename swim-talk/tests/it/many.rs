@@ -140,7 +140,7 @@ fn a_member_that_fails_during_a_call_to_all_is_reported_once() {
     run(&mut cluster, ms(45_000));
     let replies = replies(&cluster, nodes[0], call);
     let faults =
-        replies.iter().filter(|reply| matches!(reply, CallEvent::Fault(Some(from), _) if *from == id(2)));
+        replies.iter().filter(|reply| matches!(reply, CallEvent::Error(Some(from), _) if *from == id(2)));
     assert_eq!((replies.len(), faults.count()), (4, 1), "{replies:?}");
     assert_eq!(replies.last(), Some(&CallEvent::Done { unanswered: vec![] }));
 }
@@ -156,7 +156,7 @@ fn a_call_to_all_waits_for_a_handler_and_fails_without_one() {
     let unmatched = call(Dest::Where(&|_| false), ECHO);
     run(&mut cluster, ms(100));
     let is_none = |reply: &CallEvent| match reply {
-        CallEvent::Fault(None, why) => why.kind() == CallErrorKind::NoHandler,
+        CallEvent::Error(None, why) => why.kind() == CallErrorKind::NoHandler,
         _ => false,
     };
     let ends_without = |replies: Vec<CallEvent>| {

@@ -25,7 +25,7 @@ fn ask(cluster: &mut Cluster<App>, node: NodeId, ask: CallOptions) -> CallId {
 fn reply(cluster: &Cluster<App>, node: NodeId, call: CallId) -> Option<Result<MemberId, CallError>> {
     match cluster.app(node).reply(call)? {
         CallEvent::Answer { from, .. } => Some(Ok(*from)),
-        CallEvent::Fault(member, fault) => {
+        CallEvent::Error(member, fault) => {
             assert_eq!(fault.member(), *member);
             Some(Err(fault.clone()))
         }

@@ -194,7 +194,7 @@ fn a_caller_without_flow_control_gets_a_fault_at_the_end_of_the_parts() {
     service.answer(1, request, RawResponse::End).unwrap();
     service.run();
     let replies = service.read(call, 9);
-    let [first, CallEvent::Fault(Some(from), fault)] = replies.as_slice() else { panic!("{replies:?}") };
+    let [first, CallEvent::Error(Some(from), fault)] = replies.as_slice() else { panic!("{replies:?}") };
     assert_eq!((first, *from, fault.kind()), (&part(id(1), "row"), id(1), CallErrorKind::Refused));
 }
 

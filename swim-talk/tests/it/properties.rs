@@ -148,7 +148,7 @@ fn across_partitions_each_call_ends_once_and_runs_at_most_once() {
                 Some(CallEvent::Answer { body, .. }) => {
                     assert!(*body == request && started == 1, "{started}");
                 }
-                Some(CallEvent::Fault(_, fault)) => {
+                Some(CallEvent::Error(_, fault)) => {
                     assert!(started <= u32::from(fault.kind().may_have_run()), "{fault}");
                 }
                 other => panic!("{other:?}"),

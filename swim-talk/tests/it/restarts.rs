@@ -15,7 +15,7 @@ fn result(
 ) -> Option<(Instant, Result<(), CallErrorKind>)> {
     match cluster.app(node).replies[&call].first()? {
         (at, CallEvent::Answer { .. }) => Some((*at, Ok(()))),
-        (at, CallEvent::Fault(_, error)) => Some((*at, Err(error.kind()))),
+        (at, CallEvent::Error(_, error)) => Some((*at, Err(error.kind()))),
         other => panic!("{other:?}"),
     }
 }

@@ -130,7 +130,7 @@ fn a_caller_with_another_type_is_refused_with_both_schemas() {
         .map(|topic| cluster.ask(nodes[0], Dest::Any, topic, vec![1], CallOptions::new()));
     run(&mut cluster, ms(1_000));
     let replies = calls.map(|call| cluster.app(nodes[0]).reply(call).cloned());
-    let [Some(CallEvent::Fault(_, fault)), Some(CallEvent::Answer { .. }), Some(CallEvent::Answer { .. })] =
+    let [Some(CallEvent::Error(_, fault)), Some(CallEvent::Answer { .. }), Some(CallEvent::Answer { .. })] =
         &replies
     else {
         panic!("{replies:?}")
@@ -150,7 +150,7 @@ fn answers_of_another_type_are_refused_before_the_request_runs() {
     let topic = TOPIC.with_schema(schema(Schema::of::<i32>()));
     let call = cluster.ask(nodes[0], Dest::Any, topic, vec![1], CallOptions::new());
     run(&mut cluster, ms(1_000));
-    let Some(CallEvent::Fault(_, fault)) = cluster.app(nodes[0]).reply(call) else { panic!() };
+    let Some(CallEvent::Error(_, fault)) = cluster.app(nodes[0]).reply(call) else { panic!() };
     let text = fault.to_string();
     assert!(text.contains("its response is no u32: its caller has i32, and its server u32"), "{text}");
     assert_eq!(cluster.app(nodes[1]).served, 0);

@@ -108,7 +108,7 @@ fn the_rest_of_a_request_or_a_response_is_not_sent_after_its_call_has_ended() {
         let options = CallOptions::new().timeout(ms(1_500));
         let call = cluster.ask(nodes[0], Dest::One(id(1)), ECHO, vec![7; request], options);
         run(&mut cluster, ms(15_000));
-        let Some(CallEvent::Fault(_, error)) = cluster.app(nodes[0]).reply(call) else { panic!("no error") };
+        let Some(CallEvent::Error(_, error)) = cluster.app(nodes[0]).reply(call) else { panic!("no error") };
         assert_eq!(error.kind().may_have_run(), !runs.borrow().is_empty());
         assert!(cluster.app(nodes[sender]).bytes_sent < 3 * MB);
         assert_eq!(cluster.app(nodes[1]).talk.stats().links_malformed, 0);

@@ -100,7 +100,7 @@ impl Program {
                     0 => RawResponse::Last(body),
                     1 => RawResponse::Part(body),
                     2 => RawResponse::End,
-                    _ => RawResponse::Fault(CallError::refused("no")),
+                    _ => RawResponse::Error(CallError::refused("no")),
                 };
                 let _answered = talk.answer(now, request, answer);
                 if talk.is_open(request) {
@@ -167,7 +167,7 @@ impl Program {
                 self.has_received |= matches!(reply, CallEvent::Answer { .. });
                 has_ended = match reply {
                     CallEvent::Done { .. } => true,
-                    CallEvent::Answer { last: true, .. } | CallEvent::End(_) | CallEvent::Fault(..) => {
+                    CallEvent::Answer { last: true, .. } | CallEvent::End(_) | CallEvent::Error(..) => {
                         !is_to_many
                     }
                     _ => false,

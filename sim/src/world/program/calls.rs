@@ -148,11 +148,11 @@ impl PendingCall {
                 }
                 (!self.is_many).then_some(Ended::Answered)
             }
-            CallEvent::Fault(_, fault) if self.is_many => {
+            CallEvent::Error(_, fault) if self.is_many => {
                 self.fault.get_or_insert(fault);
                 None
             }
-            CallEvent::Fault(_, fault) => {
+            CallEvent::Error(_, fault) => {
                 Some(Ended::Failed { text: fault.to_string(), may_have_run: fault.kind().may_have_run() })
             }
             CallEvent::Done { unanswered } if unanswered.is_empty() && self.fault.is_none() => {

@@ -93,7 +93,7 @@ fn end_calls(
     let [has_actor, has_peer] = world.interrupt(end);
     match end {
         End::Response => answer(world, requests, last),
-        End::Error => answer(world, requests, &RawResponse::Fault(CallErrorKind::Refused.into())),
+        End::Error => answer(world, requests, &RawResponse::Error(CallErrorKind::Refused.into())),
         End::Cancellation => {
             for (call, _) in calls {
                 world.with(ACTOR, |talk, now| talk.cancel(now, call));
@@ -192,7 +192,7 @@ pub(super) fn tells(world: &mut World, end: End) {
     let jobs = await_requests(world, world.service, 8);
     let [_, has_peer] = world.interrupt(end);
     match end {
-        End::Error => answer(world, &jobs, &RawResponse::Fault(CallErrorKind::Refused.into())),
+        End::Error => answer(world, &jobs, &RawResponse::Error(CallErrorKind::Refused.into())),
         End::Cancellation => {
             let service = world.service;
             world.service = world.with(PEER, |talk, now| {

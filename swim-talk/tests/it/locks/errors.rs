@@ -469,7 +469,7 @@ fn a_job_that_fails_during_a_leave_is_counted_once() {
         world.with(3, |talk, now| {
             let Some(Delivery::Message(job)) = talk.next_delivery(now, inbox) else { panic!("no job") };
             talk.leave_within(now, time);
-            let fault = RawResponse::Fault(swim_talk::CallError::refused("the lock was lost"));
+            let fault = RawResponse::Error(swim_talk::CallError::refused("the lock was lost"));
             talk.answer(now, job.request().unwrap().id(), fault).unwrap();
             assert_eq!((talk.stats().jobs_dropped, talk.stats().jobs_failed), dropped_and_failed);
         });

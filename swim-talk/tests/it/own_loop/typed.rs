@@ -71,7 +71,7 @@ fn bytes_that_are_not_a_value_are_reported_and_their_caller_gets_an_error() {
     let call = talk.ask(now, Dest::Any, DOUBLE.id(), Bytes::new(), CallOptions::new()).unwrap();
     assert!(talk.next_message(now, &inbox).unwrap().unwrap_err().to_string().contains("expected u64"));
     assert!(talk.next_request(now, &service).is_none());
-    assert!(matches!(talk.next_reply(now, call), Some(CallEvent::Fault(..))));
+    assert!(matches!(talk.next_reply(now, call), Some(CallEvent::Error(..))));
     assert_eq!(talk.stats().messages_unreadable, 2);
 }
 

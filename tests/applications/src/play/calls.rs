@@ -103,7 +103,7 @@ impl<N: Number> Process<N> {
             record(match event {
                 TypedCallEvent::Answer { from, value } => self.response(from, &value),
                 TypedCallEvent::End(from) => Reply::End { from: self.name_of(from) },
-                TypedCallEvent::Fault(from, error) => self.error(from, &error),
+                TypedCallEvent::Error(from, error) => self.error(from, &error),
                 TypedCallEvent::Done { unanswered } => Reply::Done { unanswered: unanswered.len() },
                 _ if step.option == Some(CallOption::Acks) => continue,
                 _ => panic!("an acknowledgement that the call has not asked for"),

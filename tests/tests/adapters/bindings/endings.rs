@@ -263,7 +263,7 @@ fn observe(cell: Cell, is_promised: bool) {
             match call.next() {
                 Some(TypedCallEvent::Answer { .. }) if is_promised => expect_leave(&peer),
                 Some(TypedCallEvent::Answer { .. }) => {}
-                Some(TypedCallEvent::Fault(_, error))
+                Some(TypedCallEvent::Error(_, error))
                     if !is_promised && error.kind() == CallErrorKind::Lost => {}
                 other => panic!("{other:?}"),
             }
@@ -296,7 +296,7 @@ fn observe_streams(cell: Cell, peer: &Peer) {
     let _process = end(cell, peer, |_| {});
     let last = rows.last();
     assert!(
-        matches!(&last, Some(TypedCallEvent::Fault(_, it)) if it.kind() == CallErrorKind::Lost),
+        matches!(&last, Some(TypedCallEvent::Error(_, it)) if it.kind() == CallErrorKind::Lost),
         "{last:?}"
     );
     failed.recv_timeout(TIMEOUT).expect("the handler gets an error");

@@ -142,7 +142,7 @@ fn cancel_queue(peer: &Peer, process: &mut Process) {
 fn call(peer: &Peer, case: &str, options: CallOptions) -> Result<String, CallErrorKind> {
     match peer.ask_many(Dest::Any, &WORK, &case.into(), options).next() {
         Some(TypedCallEvent::Answer { value, .. }) => Ok(value),
-        Some(TypedCallEvent::Fault(_, error)) => Err(error.kind()),
+        Some(TypedCallEvent::Error(_, error)) => Err(error.kind()),
         other => panic!("{other:?} is not a result"),
     }
 }
