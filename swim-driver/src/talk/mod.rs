@@ -152,13 +152,8 @@ impl Handle<Talk> {
         let mut id = topic.message_id();
         let body = F::encode_message(value, &mut id).map_err(SendError::Codec)?;
         trace_message(topic.name(), &body);
-        let sent = self.shared().send(|state, now| {
-            let sent = state.machine.tell_named(now, to, id, topic.as_str(), body);
-            if let Some(warning) = state.machine.next_join_warning() {
-                state.warn(format!("topic {:?}: {warning}", topic.as_str()));
-            }
-            sent
-        });
+        let sent =
+            self.shared().send(|state, now| state.machine.tell_named(now, to, id, topic.as_str(), body));
         sent.unwrap_or(Err(SendError::Leaving)).map_err(|error| self.shared().explain_unsent(error))
     }
 

@@ -2,7 +2,7 @@
 //!
 //! Requests and responses are not here, because their caller gets an error.
 
-use alloc::collections::{BTreeMap, VecDeque};
+use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::{String, ToString as _};
 use core::fmt::Display;
@@ -14,8 +14,10 @@ use crate::context::Context;
 use crate::stats::count;
 use crate::topic::{TopicId, TopicKey};
 
-/// Maximum number of warnings in an [`INTERVAL`], and of those that the program has not taken.
+/// Maximum number of warnings in an [`INTERVAL`] about discards.
 const WARNINGS_MAX: usize = 64;
+/// Maximum number of warnings that the program has not read. The discards of an interval leave room for the others.
+const QUEUED_MAX: usize = 2 * WARNINGS_MAX;
 /// Time after which a total is logged again, also if it has gained no digit.
 const INTERVAL: Duration = Duration::from_secs(60);
 /// Maximum number of totals. Beyond it, all start again.
@@ -48,7 +50,6 @@ pub(crate) struct Discards {
     totals: BTreeMap<(Discard, MemberId), (u64, Instant)>,
     /// Start of the current interval, and the number of warnings in it.
     interval: (Instant, usize),
-    pub(crate) warnings: VecDeque<String>,
 }
 
 impl Context {
@@ -86,7 +87,7 @@ impl Context {
         };
         // A cause may have text of a peer.
         let cause: String = cause.to_string().replace(char::is_control, " ");
-        self.discards.warnings.push_back(format!("{what}, {total} so far: {cause}"));
+        self.warn(format!("{what}, {total} so far: {cause}"));
     }
 
     /// Logs that a member has another type for a topic. The limits of all discards apply, because a peer causes it.
@@ -99,9 +100,14 @@ impl Context {
 
     /// Queues a line for the log, unless too many wait.
     pub(crate) fn warn(&mut self, warning: String) {
-        if self.warnings.len() < WARNINGS_MAX {
+        if self.warnings.len() < QUEUED_MAX {
             self.warnings.push_back(warning);
         }
+    }
+
+    /// Like [`warn`](Self::warn), with the name of a topic unless that is empty.
+    pub(crate) fn warn_of_topic(&mut self, topic: &str, warning: &str) {
+        self.warn(if topic.is_empty() { warning.into() } else { format!("topic {topic:?}: {warning}") });
     }
 
     pub(crate) fn quoted_name(&self, member: MemberId) -> String {
@@ -118,7 +124,7 @@ impl Context {
             let cause = "no member received the topic at the join; wait for one before sending";
             let warning =
                 format!("messages to {name:?} from before the join were dropped, {total} so far: {cause}");
-            self.discards.warnings.push_back(warning);
+            self.warn(warning);
         }
     }
 }
@@ -136,7 +142,7 @@ impl Discards {
         let digits = total.checked_ilog10();
         *total = total.saturating_add(count);
         let is_due = total.checked_ilog10() > digits || now.since(*logged_at) >= INTERVAL;
-        if !is_due || self.interval.1 >= WARNINGS_MAX || self.warnings.len() >= WARNINGS_MAX {
+        if !is_due || self.interval.1 >= WARNINGS_MAX {
             return None;
         }
         *logged_at = now;

@@ -39,8 +39,7 @@ const PEERS_MAX: usize = 16_384;
 /// Delay before a schema is requested again, doubled each time.
 const RETRY: Duration = Duration::from_secs(1);
 const REQUESTS_MAX: u32 = 3;
-/// Maximum number of `SchemaMismatch` messages kept for the program, and the maximum length of each, in bytes.
-const MISMATCHES_MAX: usize = 16;
+/// Maximum length of the text of a `SchemaMismatch` that is logged, in bytes.
 const MISMATCH_LEN_MAX: usize = 1_024;
 
 #[derive(Default)]
@@ -57,11 +56,10 @@ pub(crate) struct Schemas {
     compared: BTreeMap<(SchemaHash, SchemaHash), Result<(), CodecError>>,
     /// The next message of an inbox, while its schema is requested.
     pub(crate) held: BTreeMap<u64, Message>,
-    pub(crate) mismatches: VecDeque<(MemberId, TopicId, CodecError)>,
 }
 
 // The others are bounded caches.
-budgets!(Schemas { returns: [requested, held], stays: [own, remote, parsed, compared, sent, mismatches] });
+budgets!(Schemas { returns: [requested, held], stays: [own, remote, parsed, compared, sent] });
 
 /// The schemas that one process was sent.
 #[derive(Default)]
@@ -285,8 +283,5 @@ impl Context {
     pub(crate) fn on_schema_mismatch(&mut self, from: MemberId, topic: TopicKey, why: &[u8]) {
         let why = String::from_utf8_lossy(&why[..why.len().min(MISMATCH_LEN_MAX)]);
         self.warn_of_mismatch(from, topic, &why);
-        if self.schemas.mismatches.len() < MISMATCHES_MAX {
-            self.schemas.mismatches.push_back((from, TopicId::from_raw(topic), CodecError::new(&why)));
-        }
     }
 }

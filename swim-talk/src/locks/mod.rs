@@ -15,7 +15,7 @@
 //! their messages, and keeps those of members with other settings from them. Failure detection has no part in a
 //! decision: a member that counts as failed or exited may still be writing.
 
-use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::{String, ToString as _};
 use alloc::vec::Vec;
@@ -49,8 +49,6 @@ pub use self::types::{ClaimId, ClaimState, LockError, LockInfo, LockSettings, Lo
 use self::voter::{Setup, Voter};
 use self::wire::{CLAIM_BYTES, CLAIMS_MAX, Envelope, Message, QUEUED_MAX};
 
-/// Maximum number of warnings that the program has not taken.
-const WARNINGS_MAX: usize = 64;
 /// Minimum time between two warnings about other settings.
 const MISMATCH_INTERVAL: Duration = Duration::from_secs(60);
 /// Time that the voters get to respond to a claim, whatever its timeout, besides [`RESPONSE_ROUND_TRIPS`]. TCP repeats a lost SYN
@@ -81,7 +79,6 @@ pub(crate) struct Locks {
     listing_review: Option<Instant>,
     /// Other settings are not logged again before this time.
     next_mismatch_warning: Instant,
-    pub(crate) warnings: VecDeque<String>,
 }
 
 budgets!(Locks {
@@ -96,8 +93,7 @@ budgets!(Locks {
         record,
         record_number,
         listing_review,
-        next_mismatch_warning,
-        warnings
+        next_mismatch_warning
     ]
 });
 
@@ -148,7 +144,6 @@ impl Locks {
             listings: BTreeMap::new(),
             listing_review: None,
             next_mismatch_warning: cx.now,
-            warnings: VecDeque::new(),
         };
         locks.on_members_changed(cx);
         Ok(locks)
@@ -449,7 +444,7 @@ impl Locks {
     fn on_mismatch(&mut self, cx: &mut Context, member: MemberId, settings: String) {
         if self.next_mismatch_warning <= cx.now {
             self.next_mismatch_warning = cx.now + MISMATCH_INTERVAL;
-            self.warn(self.mismatch(cx, member, &settings).to_string());
+            cx.warn(self.mismatch(cx, member, &settings).to_string());
         }
         for listing in self.listings.values_mut() {
             listing.mismatch = Some((member, settings.clone()));
@@ -471,7 +466,7 @@ impl Locks {
             }
         }
         if self.holders.lacks_majority() && !lacked_majority {
-            self.warn(self.no_majority(cx, &self.holders.voter_states(cx.now)).to_string());
+            cx.warn(self.no_majority(cx, &self.holders.voter_states(cx.now)).to_string());
         }
     }
 
@@ -494,7 +489,7 @@ impl Locks {
             } else {
                 "give each voter a file"
             };
-            self.warn(format!(
+            cx.warn(format!(
                 "too few lock voters have a counter, so tokens continue from the date, and fall if a clock has been \
                  ahead of it; {advice}"
             ));
@@ -514,12 +509,6 @@ impl Locks {
     fn encode(&self, message: &Message) -> Bytes {
         // The same bytes as an `Envelope`, without a copy of the message.
         postcard::to_allocvec(&(self.digest, message)).unwrap_or_default().into()
-    }
-
-    fn warn(&mut self, warning: String) {
-        if self.warnings.len() < WARNINGS_MAX {
-            self.warnings.push_back(warning);
-        }
     }
 }
 

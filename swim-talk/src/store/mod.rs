@@ -13,7 +13,6 @@
 //! `carriers` translates what arrives, `copy` decides what it means for one copy, and `copies` performs that verdict.
 
 use alloc::collections::BTreeSet;
-use alloc::collections::VecDeque;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -80,8 +79,6 @@ const REGISTER_INTERVAL: Duration = Duration::from_millis(200);
 const COMPARE_INTERVAL: Duration = Duration::from_millis(50);
 /// Time after a write in which a flush waits until the other members have it.
 const RECENT_WRITE: Duration = Duration::from_secs(60);
-/// Maximum number of warnings that the program has not read.
-const WARNINGS_MAX: usize = 64;
 
 /// Parts of messaging that the store uses.
 pub(crate) struct Services<'a> {
@@ -105,13 +102,12 @@ pub(crate) struct Store {
     watches: Watches,
     compared: Compared,
     waiting: Waiting,
-    pub(crate) warnings: VecDeque<String>,
 }
 
 // `copies` has the values, and `handoff` the members that hold them.
 budgets!(Store {
     returns: [unpublished, fetcher, server, wanted, watches, waiting],
-    stays: [inbox, opened, copies, offers, handoff, compared, warnings]
+    stays: [inbox, opened, copies, offers, handoff, compared]
 });
 
 /// Changes that were not sent to the other members yet.
@@ -165,7 +161,6 @@ impl Store {
             watches: Watches::default(),
             compared: Compared::default(),
             waiting: Waiting::default(),
-            warnings: VecDeque::new(),
         };
         let opened =
             store.write(cx, initial).and_then(|()| store.publish_number(cx).map_err(StoreError::Register));
@@ -349,20 +344,14 @@ impl Store {
     }
 
     /// Warns if this member leaves now, and its last change may be lost.
-    pub(crate) fn on_left(&mut self, cx: &Context) {
+    pub(crate) fn on_left(&self, cx: &mut Context) {
         if self.recent_write(cx).is_some() && (cx.is_joining() || !self.is_handed_off(cx)) {
-            self.warn("left before another member had confirmed the last change of the key-values: allow more time with `leave_within`".into());
+            cx.warn("left before another member had confirmed the last change of the key-values: allow more time with `leave_within`".into());
         }
     }
 
     fn own_version(&self, cx: &Context) -> Version {
         self.copies.version(cx.id).unwrap_or_default()
-    }
-
-    fn warn(&mut self, warning: String) {
-        if self.warnings.len() < WARNINGS_MAX {
-            self.warnings.push_back(warning);
-        }
     }
 }
 
@@ -541,7 +530,7 @@ impl Store {
             && let Some(member) = cx.node.member_by_id(owner)
         {
             let name = member.name().as_str();
-            self.warn(format!(
+            cx.warn(format!(
                 "the key-values of {name:?} are not copied: they exceed `{limit}` of {max} bytes; raise it"
             ));
         }

@@ -43,10 +43,9 @@ pub(super) struct Early {
     retry: Option<Instant>,
     /// The warnings that were given, because each is given once, and those that the driver has not taken.
     warned: Vec<&'static str>,
-    pub(super) warnings: Vec<&'static str>,
 }
 
-budgets!(Early { returns: [messages, bytes, retry], stays: [warned, warnings] });
+budgets!(Early { returns: [messages, bytes, retry], stays: [warned] });
 
 struct EarlyMessage {
     to: OwnedDest,
@@ -65,13 +64,6 @@ impl EarlyMessage {
 impl Early {
     pub(super) fn len(&self) -> usize {
         self.messages.len()
-    }
-
-    fn warn(&mut self, warning: &'static str) {
-        if !self.warned.contains(&warning) {
-            self.warned.push(warning);
-            self.warnings.push(warning);
-        }
     }
 }
 
@@ -99,9 +91,9 @@ impl Talk {
             owned => {
                 let known = self.known_receivers(to, &topic);
                 if waits_for_join && known.is_empty() {
-                    self.early.warn(BORROWED);
+                    self.warn_once(name, BORROWED);
                 } else if waits_for_join && to.is_many() && known == [self.cx.id] {
-                    self.early.warn(BORROWED_OWN);
+                    self.warn_once(name, BORROWED_OWN);
                 }
                 if is_first || known.is_empty() {
                     self.count_if_alone(to, &topic);
@@ -123,17 +115,19 @@ impl Talk {
         if receivers == 0
             && self.early.messages.back().is_some_and(|last| last.topic == topic && last.body == body)
         {
-            self.early.warn(REPEATED);
+            self.warn_once(name, REPEATED);
         }
         self.early.bytes += message.size();
         self.early.messages.push_back(message);
         Ok(Some(receivers))
     }
 
-    /// Returns the next line for the log: a message from before the join may not do what its program expects.
-    #[doc(hidden)]
-    pub fn next_join_warning(&mut self) -> Option<&'static str> {
-        self.early.warnings.pop()
+    /// Warns that a message from before the join may not do what its program expects. `topic` may be empty.
+    fn warn_once(&mut self, topic: &str, warning: &'static str) {
+        if !self.early.warned.contains(&warning) {
+            self.early.warned.push(warning);
+            self.cx.warn_of_topic(topic, warning);
+        }
     }
 
     /// Returns the members among which a message would be sent now.

@@ -144,12 +144,6 @@ impl Talk {
         self.locks.as_ref().map(|locks| locks.status(&self.cx))
     }
 
-    /// Returns the next line for the log.
-    #[doc(hidden)]
-    pub fn next_lock_warning(&mut self) -> Option<String> {
-        self.locks.as_mut()?.warnings.pop_front()
-    }
-
     /// Returns the content that the voter's file needs, if it has another one.
     #[must_use]
     pub fn unsaved_voter_record(&self) -> Option<VoterRecord> {

@@ -278,12 +278,6 @@ impl Talk {
         self.broadcast(now, STORE_TOPIC, Bytes::copy_from_slice(member.as_bytes())).map(drop)
     }
 
-    /// Returns the next line for the log: key-values that are not copied, or that may be lost with this member.
-    #[doc(hidden)]
-    pub fn next_store_warning(&mut self) -> Option<String> {
-        self.store.as_mut()?.warnings.pop_front()
-    }
-
     /// Starts to record changes of all keys that start with `prefix`, on all members, including this one.
     ///
     /// # Errors
@@ -592,13 +586,6 @@ impl Talk {
         self.cx.report_due_reads(inbox.0);
         self.process_loopback(now);
     }
-
-    /// Returns the next report of a member that could not decode a message from this one, because both use different
-    /// types for the topic: their [schemas](crate::Schema) differ.
-    #[doc(hidden)]
-    pub fn next_schema_mismatch(&mut self) -> Option<(MemberId, TopicId, CodecError)> {
-        self.cx.schemas.mismatches.pop_front()
-    }
 }
 
 /// # Bytes: calls
@@ -631,9 +618,7 @@ impl Talk {
     /// Returns the next reply to a call; `None` until there is one, and after the last.
     pub fn next_reply(&mut self, now: Instant, call: CallId) -> Option<CallEvent> {
         let reply = self.take_reply(now, call);
-        if self.notices.are_polled() {
-            self.warn_of_call(call, "");
-        }
+        self.warn_of_call(call, "");
         reply
     }
 
@@ -798,13 +783,6 @@ impl Talk {
         }
     }
 
-    /// Returns the next line for the log about messages that were discarded. It names their topic, the member and the cause.
-    #[doc(hidden)]
-    #[inline]
-    pub fn next_discard_warning(&mut self) -> Option<String> {
-        self.cx.discards.warnings.pop_front()
-    }
-
     /// Adds the name of one of an inbox's topics, for those warnings. Without any, they have the ids.
     #[doc(hidden)]
     pub fn name_inbox(&mut self, inbox: InboxId, name: &str) {
@@ -821,12 +799,6 @@ impl Talk {
     #[doc(hidden)]
     pub fn report_unreadable(&mut self, inbox: InboxId, from: MemberId, why: &CodecError) {
         self.cx.discard(Discard::Unreadable(inbox.0), from, 1, why);
-    }
-
-    /// Returns a line for the log if the failure of this call has shown that its member keeps failing.
-    #[doc(hidden)]
-    pub fn take_call_warning(&mut self, call: CallId) -> Option<String> {
-        self.calls.take_warning(call.0)
     }
 
     /// Returns whether a stream is used for messages, and not by the node.

@@ -174,33 +174,13 @@ impl Talk {
     /// Other loops get it as a [`Notice::Warning`].
     #[inline]
     pub fn next_warning(&mut self) -> Option<String> {
-        // A driver asks several times for each call.
-        let has_none = self.cx.warnings.is_empty()
-            && self.cx.discards.warnings.is_empty()
-            && self.early.warnings.is_empty()
-            && self.store.as_ref().is_none_or(|store| store.warnings.is_empty())
-            && self.locks.as_ref().is_none_or(|locks| locks.warnings.is_empty());
-        if has_none { None } else { self.take_warning() }
-    }
-
-    #[cold]
-    #[inline(never)]
-    fn take_warning(&mut self) -> Option<String> {
-        self.cx
-            .warnings
-            .pop_front()
-            .or_else(|| self.next_discard_warning())
-            .or_else(|| self.next_store_warning())
-            .or_else(|| self.next_lock_warning())
-            .or_else(|| self.next_join_warning().map(String::from))
+        self.cx.warnings.pop_front()
     }
 
     /// Queues the warning that the failure of a call has caused, if any. `topic` may be empty.
     pub(super) fn warn_of_call(&mut self, call: CallId, topic: &str) {
-        match (self.take_call_warning(call), topic) {
-            (Some(warning), "") => self.cx.warn(warning),
-            (Some(warning), topic) => self.cx.warn(format!("topic {topic:?}: {warning}")),
-            (None, _) => {}
+        if let Some(warning) = self.calls.take_warning(call.0) {
+            self.cx.warn_of_topic(topic, &warning);
         }
     }
 

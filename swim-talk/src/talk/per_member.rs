@@ -43,7 +43,7 @@
 //! |---|---|---|---|
 //! | `Publisher::series` | a number is never used twice for a reader that may return | kept | kept ¹ |
 //! | `Ledger::accounts` | it orders the processes of a sender, and rejects late messages | kept | kept ¹ |
-//! | `Losses::waiting`, `Losses::trailing`, `Losses::due`, `Watch::unread`, `Watch::turns`, `Schemas::mismatches` | the program has yet to read it | kept | kept |
+//! | `Losses::waiting`, `Losses::trailing`, `Losses::due`, `Watch::unread`, `Watch::turns` | the program has yet to read it | kept | kept |
 //! | `Inboxes::unreported` | it only hastens a report | kept | kept ¹ |
 //! | `Balance::handlers`, `CircuitBreaker::members` | a restart seldom changes how a worker performs, and the next calls correct it | dropped after a failure | kept ¹ |
 //! | `Discards::totals` | the log counts by name | kept | kept ¹ |

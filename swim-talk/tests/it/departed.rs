@@ -217,7 +217,7 @@ fn a_member_that_leaves_waits_for_one_copy_of_a_long_write_or_warns() {
             run(&mut cluster, ms(10));
         }
         assert_eq!(values(&cluster, nodes[0], id(1)).len(), copied);
-        let warning = cluster.with(nodes[1], |app, _| app.talk.next_store_warning()).unwrap();
+        let warning = cluster.with(nodes[1], |app, _| app.talk.next_warning()).unwrap();
         assert_eq!(warning.is_some_and(|warning| warning.contains("leave_within")), copied == 0);
     }
 }

@@ -137,7 +137,7 @@ impl Run {
     fn record_replies(&mut self, member: usize) {
         let calls = std::mem::take(&mut self.calls[member]);
         let seen = self.with(member, |app, _| {
-            let warnings: Vec<_> = calls.iter().map(|&call| app.talk.take_call_warning(call)).collect();
+            let warnings: Vec<_> = std::iter::from_fn(|| app.talk.next_warning()).collect();
             (std::mem::take(&mut app.replies), warnings, app.talk.stats().answers_unexpected)
         });
         self.record(&seen);

@@ -49,11 +49,14 @@ impl Queue {
         self.runs.borrow().keys().filter(|(_, at)| *at == id(member)).count()
     }
 
+    /// Returns the warnings that failed calls have caused.
     fn warnings(&mut self) -> Vec<String> {
-        let Self { cluster, nodes, calls, .. } = self;
-        let take =
-            |&(caller, call, _): &_| cluster.with(nodes[caller], |app, _| app.talk.take_call_warning(call));
-        calls.iter().filter_map(take).flatten().collect()
+        let mut warnings = Vec::new();
+        for &node in &self.nodes {
+            self.cluster.with(node, |app, _| warnings.extend(std::iter::from_fn(|| app.talk.next_warning())));
+        }
+        warnings.retain(|warning| warning.contains(" has failed"));
+        warnings
     }
 
     fn restart_worker(&mut self, worker: usize, epoch: u64) {

@@ -392,8 +392,8 @@ fn messages_from_before_the_join_keep_their_order_across_topics_and_with_later_o
 }
 
 /// Returns the warnings about messages before the join.
-fn join_warnings(cluster: &mut Cluster<App>, node: NodeId) -> Vec<&'static str> {
-    cluster.with(node, |app, _| std::iter::from_fn(|| app.talk.next_join_warning()).collect()).unwrap()
+fn join_warnings(cluster: &mut Cluster<App>, node: NodeId) -> Vec<String> {
+    cluster.with(node, |app, _| std::iter::from_fn(|| app.talk.next_warning()).collect()).unwrap()
 }
 
 #[test]
@@ -403,7 +403,7 @@ fn a_borrowed_condition_before_the_join_selects_no_member_and_says_why() {
     for _ in 0..2 {
         assert_eq!(cluster.tell(script, Dest::Where(&|_| true), NEWS, body(1)), Ok(0));
     }
-    assert!(matches!(join_warnings(&mut cluster, script)[..], [only] if only.contains("`Dest::matching`")));
+    assert!(matches!(&join_warnings(&mut cluster, script)[..], [only] if only.contains("`Dest::matching`")));
     let call = cluster.ask(script, Dest::AnyWhere(&|_| true), ECHO, "call", CallOptions::new());
     let Some(CallEvent::Error(_, error)) = cluster.app(script).reply(call) else { panic!("no error") };
     assert_eq!((error.kind(), error.message()), (CallErrorKind::NoHandler, "this member has not joined yet"));
@@ -437,7 +437,7 @@ fn a_borrowed_condition_before_the_join_warns_if_it_selects_only_the_sender() {
     assert_eq!(cluster.tell(sender, Dest::AnyWhere(&|_| true), NEWS, body(2)), Ok(1));
     assert!(join_warnings(&mut cluster, sender).is_empty());
     assert_eq!(cluster.tell(sender, Dest::Where(&|_| true), NEWS, body(3)), Ok(1));
-    assert!(matches!(join_warnings(&mut cluster, sender)[..], [only] if only.contains("only this member")));
+    assert!(matches!(&join_warnings(&mut cluster, sender)[..], [only] if only.contains("only this member")));
     run(&mut cluster, ms(1_000));
     assert_eq!(cluster.app(sender).bodies(), [body(2), body(3)]);
     assert_eq!(cluster.app(nodes[1]).bodies(), [body(1)]);
@@ -469,7 +469,9 @@ fn a_message_that_is_repeated_before_the_join_arrives_each_time_with_one_warning
     for _ in 0..3 {
         assert_eq!(cluster.tell(script, Dest::All, NEWS, "again".into()), Ok(0));
     }
-    assert!(matches!(join_warnings(&mut cluster, script)[..], [only] if only.contains("once for each call")));
+    assert!(
+        matches!(&join_warnings(&mut cluster, script)[..], [only] if only.contains("once for each call"))
+    );
     assert_eq!(leave(&mut cluster, script, None).1, None);
     assert_eq!(cluster.app(nodes[1]).bodies(), ["again"; 3]);
 }
@@ -766,7 +768,7 @@ fn messages_that_cannot_reach_their_member_are_a_warning_of_their_sender() {
     cluster.vanish(nodes[1]);
     assert_eq!(cluster.tell(nodes[0], Dest::One(id(1)), NEWS, "lost".into()), Ok(1));
     run(&mut cluster, ms(60_000));
-    let warning = cluster.with(nodes[0], |app, _| app.talk.next_discard_warning()).flatten();
+    let warning = cluster.with(nodes[0], |app, _| app.talk.next_warning()).flatten();
     assert!(
         warning.as_ref().is_some_and(|it| it.starts_with("messages to \"m1\" may not have arrived, 1 ")),
         "{warning:?}"
@@ -782,6 +784,6 @@ fn a_message_from_before_the_join_that_finds_no_receiver_is_a_warning() {
         cluster.with(script, |app, now| app.talk.tell_named(now, Dest::Any, topic, "nobody", Bytes::new()));
     assert_eq!(told, Some(Ok(1)));
     run(&mut cluster, ms(1_000));
-    let warning = cluster.with(script, |app, _| app.talk.next_discard_warning()).flatten();
+    let warning = cluster.with(script, |app, _| app.talk.next_warning()).flatten();
     assert!(warning.as_ref().is_some_and(|it| it.contains("\"nobody\" from before the join")), "{warning:?}");
 }

@@ -102,9 +102,8 @@ fn a_value_of_another_type_is_reported_in_its_position() {
             let both = format!("its sender has {sent}, and its reader <Run | Pause | Stop>");
             assert!(why.contains(&both) && why.contains("new::Order"), "{why}");
         }
-        let mismatch = cluster.with(nodes[0], |app, _| app.talk.next_schema_mismatch()).flatten();
-        let (from, topic, why) = mismatch.expect("the sender receives a report");
-        assert_eq!((from, topic, &why.to_string()), (id(1), TOPIC, next));
+        let mismatch = cluster.with(nodes[0], |app, _| app.talk.next_warning()).flatten();
+        assert_eq!(mismatch, Some(format!("\"m1\" cannot read what this program sends: {next}")));
     }
 }
 
@@ -256,8 +255,8 @@ fn a_sender_behind_a_relay_learns_that_its_type_does_not_fit() {
     block_streams(&mut cluster, nodes[0], nodes[1]);
     cluster.tell(nodes[0], Dest::One(id(1)), topic::<new::Order>(), vec![1].into()).unwrap();
     run(&mut cluster, ms(10_000));
-    let mismatch = cluster.with(nodes[0], |app, _| app.talk.next_schema_mismatch()).flatten();
-    assert_eq!(mismatch.map(|(from, ..)| from), Some(id(1)));
+    let mismatch = cluster.with(nodes[0], |app, _| app.talk.next_warning()).flatten();
+    assert!(mismatch.as_ref().is_some_and(|it| it.starts_with("\"m1\" cannot read")), "{mismatch:?}");
 }
 
 #[test]

@@ -590,7 +590,7 @@ fn a_copy_that_exceeds_a_limit_is_reported_and_marked_as_refused() {
     cluster.with(nodes[1], |app, _| {
         assert_eq!(app.talk.store_status(id(0)), StoreStatus::Refused);
         assert_eq!(app.talk.wait_for_stores(), Err(StoreError::Refused { member: id(0) }));
-        let warnings: Vec<String> = std::iter::from_fn(|| app.talk.next_store_warning()).collect();
+        let warnings: Vec<String> = std::iter::from_fn(|| app.talk.next_warning()).collect();
         assert_eq!(
             warnings,
             ["the key-values of \"m0\" are not copied: they exceed `max_bytes` of 10000 bytes; raise it"]

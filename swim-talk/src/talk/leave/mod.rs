@@ -137,7 +137,7 @@ impl Talk {
                 Action::Announce(time) => {
                     self.responder.report_unfinished(&mut self.cx);
                     if let Some(store) = &mut self.store {
-                        store.on_left(&self.cx);
+                        store.on_left(&mut self.cx);
                     }
                     self.cx.node.leave_within(self.cx.now, time);
                     // The first gossip round is due now, and the node may already have handled this timeout.

@@ -175,7 +175,7 @@ fn a_claim_that_keeps_waiting_outlasts_a_change_of_the_lease_and_says_why() {
     }
     world.run(ms(1_100));
     assert!(world.token(3, second) > token);
-    assert!(world.with(3, |talk, _| talk.next_lock_warning()).unwrap().ends_with("make them equal"));
+    assert!(world.with(3, |talk, _| talk.next_warning()).unwrap().ends_with("make them equal"));
 }
 
 #[test]
@@ -210,7 +210,7 @@ fn the_bytes_for_a_claim_do_not_grow_with_the_number_of_claims() {
 #[test]
 fn a_voter_warns_when_tokens_continue_from_the_date() {
     let mut world = world_of(&[&settings([0], LEASE)]);
-    let warning = |world: &mut World| world.with(0, |talk, _| talk.next_lock_warning());
+    let warning = |world: &mut World| world.with(0, |talk, _| talk.next_warning());
     assert!(warning(&mut world).unwrap().contains("continue from the date"));
     for has_lost_file in [false, true] {
         world.host(0).file.take_if(|_| has_lost_file);

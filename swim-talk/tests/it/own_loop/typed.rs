@@ -42,7 +42,6 @@ fn a_struct_with_swapped_fields_is_refused_and_both_sides_are_warned() {
     assert_eq!((error.kind(), error.topic()), (CallErrorKind::CodecError, Some("transfer")));
     assert!(it.count_warnings(0, "to \"transfer\" cannot be read") > 0);
     assert_eq!(it.count_warnings(1, "\"m0\" cannot read what this program sends"), 1);
-    assert!(it.talks[1].next_schema_mismatch().is_some());
 }
 
 #[test]
