@@ -110,20 +110,19 @@ pub use sim::{
     Violation,
 };
 // Hidden, because few applications need them. Releases have exported these names, so they stay; the list does not grow.
-#[doc(hidden)]
-pub use swim_core::{
-    AcceptedLink, Ban, BanOutcome, Bound, BrokenLink, CHANNEL_NAME_MAX, CHANNELS_MAX, Channel, Checked,
-    ClusterId, ConfigError, Contact, Coordinate, Document, ENDED_PEERS, Epoch, Histogram, IDENTITY, Identity,
-    Incarnation, InvalidDocument, InvalidKey, InvalidName, JoinError, JoinStatus, Journal, JournalInput, Key,
-    KeyFingerprint, KeyId, Keyring, KeyringError, LOST_PEERS, Load, Local, Lost, Machine, Member, MemberId,
-    Members, Membership, MetricKind, Metrics, MissingMember, Mode, Operator, OperatorKey, Origin, PLAIN_MAX,
-    REGISTER_BYTES_MAX, REGISTERS_MAX, Record, RegisterError, RestoreError, SeedList, SetRegisters, Snapshot,
-    SnapshotError, SnapshotWriter, StreamId, StreamInput, Suite, Transmit, ZONE, ZONE_MAX, is_reserved,
-    read_zone,
-};
 pub use swim_core::{
     Addr, Config, DropReason, Entry, Event, Fact, Instant, JoinFailure, Name, Node, Peer, Roster, State,
     Stats,
+};
+#[doc(hidden)]
+pub use swim_core::{
+    Ban, BanOutcome, Bound, CHANNEL_NAME_MAX, CHANNELS_MAX, Channel, Checked, ClusterId, ConfigError,
+    Contact, Coordinate, Document, Epoch, Histogram, IDENTITY, Identity, Incarnation, InvalidDocument,
+    InvalidKey, InvalidName, JoinError, JoinStatus, Key, KeyFingerprint, KeyId, Keyring, KeyringError, Load,
+    Local, Lost, Machine, Member, MemberId, Members, Membership, MetricKind, Metrics, MissingMember, Mode,
+    Operator, OperatorKey, Origin, PLAIN_MAX, REGISTER_BYTES_MAX, REGISTERS_MAX, Record, RegisterError,
+    RestoreError, SeedList, SetRegisters, Snapshot, SnapshotError, SnapshotWriter, StreamId, StreamInput,
+    Suite, Transmit, ZONE, ZONE_MAX, is_reserved, read_zone,
 };
 #[cfg(buggify)]
 #[doc(hidden)]
@@ -145,11 +144,11 @@ pub mod talk {
     pub use swim_driver::talk::options;
     #[doc(hidden)]
     pub use swim_talk::{
-        CallEvent, CallId, ClaimId, ClaimState, CodecError, Deliveries, Delivery, FlushError, FlushId,
-        FormatName, InboxId, InvalidTrace, InvalidVoterFile, Load, LockInfo, LockSettings, LockStatus, Loss,
-        Matching, Message, Notice, OwnedDest, RawResponse, RequestId, ResponseError, Schema, SendError,
-        SenderSchema, ShardKey, Stamp, StoreStatus, StoreUsage, StoreView, StoreWrite, StoresWait,
-        TalkConfigError, TalkStats, TopicId, TraceContext, TypedCall, TypedInbox, TypedRequest, TypedService,
-        Unconfirmed, VoterRecord, VoterState, WatchId, is_reserved,
+        CallEvent, CallId, ClaimId, ClaimState, CodecError, Delivery, FlushError, FlushId, FormatName,
+        InboxId, InvalidTrace, InvalidVoterFile, Load, LockInfo, LockSettings, LockStatus, Loss, Matching,
+        Message, Notice, OwnedDest, RawResponse, RequestId, ResponseError, Schema, SendError, SenderSchema,
+        ShardKey, Stamp, StoreStatus, StoreUsage, StoreView, StoreWrite, StoresWait, TalkConfigError,
+        TalkStats, TopicId, TraceContext, TypedCall, TypedInbox, TypedRequest, TypedService, Unconfirmed,
+        VoterRecord, VoterState, WatchId, is_reserved,
     };
 }

@@ -92,7 +92,7 @@ impl Program {
         let queue = Queue::new(now);
         let (handle, events, member) =
             simulate(addr, now, talk::options(), VirtualRuntime(Arc::clone(&queue)));
-        let events = events.hide_loss_reports();
+        let events = swim_driver::internal::hide_loss_reports(events);
         let failure = FailureText::default();
         let tokio = setup.has_tokio.then(|| Runtime::new(now, seed.child(0), &host));
         let main = Rc::new(Cell::new(Main::Running));

@@ -56,11 +56,11 @@ pub use swim_talk::{Json, LossyJson};
 pub use swim_driver::talk::options;
 #[doc(hidden)]
 pub use swim_talk::{
-    CallEvent, CallId, ClaimId, ClaimState, CodecError, Deliveries, Delivery, FlushId, FormatName, InboxId,
-    InvalidTrace, InvalidVoterFile, Load, LockInfo, LockSettings, LockStatus, Loss, Matching, Message,
-    Notice, RawResponse, RequestId, ResponseError, SendError, SenderSchema, ShardKey, StoreStatus,
-    StoreUsage, StoreView, StoresWait, TalkConfigError, TalkStats, TopicId, TraceContext, TypedCall,
-    TypedInbox, TypedRequest, TypedService, Unconfirmed, VoterRecord, VoterState, WatchId, is_reserved,
+    CallEvent, CallId, ClaimId, ClaimState, CodecError, Delivery, FlushId, FormatName, InboxId, InvalidTrace,
+    InvalidVoterFile, Load, LockInfo, LockSettings, LockStatus, Loss, Matching, Message, Notice, RawResponse,
+    RequestId, ResponseError, SendError, SenderSchema, ShardKey, StoreStatus, StoreUsage, StoreView,
+    StoresWait, TalkConfigError, TalkStats, TopicId, TraceContext, TypedCall, TypedInbox, TypedRequest,
+    TypedService, Unconfirmed, VoterRecord, VoterState, WatchId, is_reserved,
 };
 
 use crate::{Events, Handle, run};

@@ -8,7 +8,7 @@ use std::time::Duration;
 use swim_core::{
     Addr, Ban, BanOutcome, Instant, Machine, MemberId, Membership, Name, Node, Peer, Roster, SetRegisters,
 };
-use swim_driver::internal::LastDrop;
+use swim_driver::internal::{self, LastDrop};
 use swim_driver::{ChannelState, Error, IoStats, Value};
 
 use crate::wait::{block_on, block_on_timeout};
@@ -52,7 +52,7 @@ impl<M: Machine> WeakHandle<M> {
     /// the member also leaves if `main` returns while a handler uses it.
     #[must_use]
     pub fn upgrade(&self) -> Option<Handle<M>> {
-        let inner = self.inner.upgrade_unowned()?;
+        let inner = internal::upgrade_unowned(&self.inner)?;
         Some(Handle { owner: Arc::new(Owner { inner, thread: Mutex::new(None), shuts_down: false }) })
     }
 }
@@ -223,8 +223,8 @@ impl<M: Membership> Handle<M> {
     #[allow(clippy::must_use_candidate, reason = "a program that exits does not need the result")]
     pub fn leave(&self, timeout: Duration) -> bool {
         let inner = &self.owner.inner;
-        let left = block_on_timeout(timeout, inner.leave_by_deadline(timeout));
-        let left = left.unwrap_or_else(|| block_on(inner.end_leave()));
+        let left = block_on_timeout(timeout, internal::leave_by_deadline(inner, timeout));
+        let left = left.unwrap_or_else(|| block_on(internal::end_leave(inner)));
         self.shutdown();
         left
     }
@@ -316,7 +316,7 @@ impl<M: Membership> Handle<M> {
 /// # The machine and its driver
 impl<M: Machine> Handle<M> {
     pub(crate) fn new(inner: swim_driver::Handle<M>, thread: JoinHandle<()>, leaves: bool) -> Self {
-        inner.on_last_drop(wait_for_leave);
+        internal::on_last_drop(&inner, wait_for_leave);
         Self { owner: Arc::new(Owner { inner, thread: Mutex::new(Some(thread)), shuts_down: !leaves }) }
     }
 

@@ -176,10 +176,9 @@ pub use swim_core::{
 // Hidden, because few applications need them. Releases have exported these names, so they stay; the list does not grow.
 #[doc(hidden)]
 pub use swim_core::{
-    AcceptedLink, Bound, BrokenLink, CHANNEL_NAME_MAX, CHANNELS_MAX, Channel, Checked, ConfigError,
-    Coordinate, Document, ENDED_PEERS, Histogram, IDENTITY, Incarnation, InvalidDocument, InvalidKey,
-    InvalidName, Journal, JournalInput, KeyFingerprint, KeyId, KeyringError, LOST_PEERS, Link, Load, Lost,
-    Members, MetricKind, Metrics, MissingMember, Mode, Operator, OperatorKey, Origin, PLAIN_MAX,
+    Bound, CHANNEL_NAME_MAX, CHANNELS_MAX, Channel, Checked, ConfigError, Coordinate, Document, Histogram,
+    IDENTITY, Incarnation, InvalidDocument, InvalidKey, InvalidName, KeyFingerprint, KeyId, KeyringError,
+    Load, Lost, Members, MetricKind, Metrics, MissingMember, Mode, Operator, OperatorKey, Origin, PLAIN_MAX,
     REGISTER_BYTES_MAX, REGISTERS_MAX, Record, RegisterError, RestoreError, SeedList, Snapshot,
     SnapshotError, SnapshotWriter, StreamId, StreamInput, Suite, Transmit, ZONE, ZONE_MAX, is_reserved,
     read_zone,

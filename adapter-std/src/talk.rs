@@ -44,6 +44,7 @@ use std::thread;
 use std::time::Duration;
 
 use swim_core::{JoinStatus, Keyring, MemberId, RegisterError};
+use swim_driver::internal::{requests_for_handler, stores_ready_once_joined, with_token};
 pub use swim_driver::talk::{
     Incoming, LockConfig, MemberStore, OwnStore, Received, Response, TypedCallEvent, TypedDelivery, options,
 };
@@ -57,11 +58,11 @@ pub use swim_talk::{Json, LossyJson};
 // Hidden, because few applications need them. Releases have exported these names, so they stay; the lists do not grow.
 #[doc(hidden)]
 pub use swim_talk::{
-    CallEvent, CallId, ClaimId, ClaimState, CodecError, Deliveries, Delivery, FlushId, FormatName, InboxId,
-    InvalidTrace, InvalidVoterFile, Load, LockInfo, LockSettings, LockStatus, Loss, Matching, Message,
-    Notice, RawResponse, RequestId, ResponseError, SendError, SenderSchema, ShardKey, StoreStatus,
-    StoreUsage, StoreView, StoresWait, TalkConfigError, TalkStats, TopicId, TraceContext, TypedCall,
-    TypedInbox, TypedRequest, TypedService, Unconfirmed, VoterRecord, VoterState, WatchId, is_reserved,
+    CallEvent, CallId, ClaimId, ClaimState, CodecError, Delivery, FlushId, FormatName, InboxId, InvalidTrace,
+    InvalidVoterFile, Load, LockInfo, LockSettings, LockStatus, Loss, Matching, Message, Notice, RawResponse,
+    RequestId, ResponseError, SendError, SenderSchema, ShardKey, StoreStatus, StoreUsage, StoreView,
+    StoresWait, TalkConfigError, TalkStats, TopicId, TraceContext, TypedCall, TypedInbox, TypedRequest,
+    TypedService, Unconfirmed, VoterRecord, VoterState, WatchId, is_reserved,
 };
 
 use crate::driver::{drive, run};
@@ -307,7 +308,7 @@ impl<Q, A, F: Format<Q> + Format<A>> Requests<Q, A, F> {
 
     async fn take_next(&mut self) -> Option<Incoming<Q, A, F>> {
         self.reader = Some(request_token());
-        Some(self.inner.next().await?.with_token(request_token()))
+        Some(with_token(self.inner.next().await?, request_token()))
     }
 }
 
@@ -414,7 +415,8 @@ impl Handle<Talk> {
         F: Format<Q> + Format<A> + 'static,
     {
         let options = options.max_active(threads).blocking_handlers();
-        let requests = Requests { inner: self.inner().requests_for_handler(topic, options)?, reader: None };
+        let requests =
+            Requests { inner: requests_for_handler(self.inner(), &[topic], options)?, reader: None };
         let (requests, handle) = (Arc::new(Mutex::new(requests)), Arc::new(handle));
         for _ in 0..threads.max(1) {
             let (requests, handle) = (Arc::clone(&requests), Arc::clone(&handle));
@@ -590,7 +592,7 @@ impl Handle<Talk> {
     ///
     /// See [`swim_driver::Handle::stores_ready`]. The seeds have the whole `timeout` to respond.
     pub fn stores_ready(&self, timeout: Duration) -> Result<bool, StoreError> {
-        match block_on_timeout(timeout, self.inner().stores_ready_once_joined()) {
+        match block_on_timeout(timeout, stores_ready_once_joined(self.inner())) {
             Some(ready) => ready.map(|()| true),
             None if self.with_node(|node| matches!(node.join_status(), JoinStatus::Failed(_))) => {
                 Err(StoreError::NotJoined)

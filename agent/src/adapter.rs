@@ -103,7 +103,7 @@ pub(crate) fn leave<M: Membership>(handle: &Handle<M>, timeout: Duration) {
         Timer::after(limit).await;
         false
     };
-    block_on(handle.leave_by_deadline(timeout).or(late));
+    block_on(swim_driver::internal::leave_by_deadline(handle, timeout).or(late));
     block_on(handle.shutdown());
 }
 

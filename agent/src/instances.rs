@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use swim_core::internal::NodeInternals as _;
 use swim_core::{Contact, Instant, JoinStatus, Member, MissingMember, Name, Node, State, ZONE, is_reserved};
 
 use crate::adapter::{Handle, read_members};

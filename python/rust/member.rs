@@ -297,7 +297,7 @@ impl Member {
     fn leave(&self, py: Python<'_>, seconds: Option<f64>) -> PyResult<Awaitable> {
         let (handle, time) = (self.handle.get()?.clone(), seconds.map(duration).transpose()?);
         // Any event loop may take a queued warning, and the program may end before that one has logged it.
-        handle.mute_leave_warning();
+        swim_driver::internal::mute_leave_warning(&handle);
         self.event_loop.wait(py, async move {
             Ok(match time {
                 Some(time) => handle.leave_within(time).await,

@@ -9,6 +9,7 @@ use std::task::{Context, Poll, Waker};
 use std::thread;
 use std::time::Duration;
 
+use swim_talk::internal::TalkInternals as _;
 use adapter_std::talk::{
     Bytes, CallError, CallErrorKind, CallOptions, Dest, FormatName as _, Json, Loss, OwnedDest, Postcard,
     Raw, Received, SendError, SubscribeOptions, Talk, Topic, TopicId, TypedCallEvent, WhenFull,
@@ -263,7 +264,7 @@ impl Messages {
         let rules = SubscribeOptions::new().max_bytes(INBOX_BYTES).max_active(at_once).blocking_handlers();
         let rules = if published { rules.messages_as_requests() } else { rules };
         let (json, raw) = (named(name, true), named(name, false));
-        let both = handle.requests_for_handler_on(&[&json, &raw], rules).map_err(|why| register(&why))?;
+        let both = swim_driver::internal::requests_for_handler(handle, &[&json, &raw], rules).map_err(|why| register(&why))?;
         let (event_loop, json) = (Arc::clone(&self.event_loop), json.id());
         Ok(Source::new(&self.event_loop, Serving(both), move |incoming| {
             let is_json = incoming.topic().is_under(json);

@@ -104,7 +104,7 @@ impl Store {
         let handle = self.handle.get()?.clone();
         self.event_loop.wait(py, async move {
             let ready = if has_timeout {
-                handle.stores_ready_once_joined().await
+                swim_driver::internal::stores_ready_once_joined(&handle).await
             } else {
                 handle.stores_ready().await
             };

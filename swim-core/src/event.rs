@@ -34,9 +34,8 @@ impl Event {
 
     /// Turns the [`Updated`](Fact::Updated) of a loss report into [`LossReport`](Fact::LossReport), which applications ignore. To
     /// omit the event would leave a gap in the versions, which a [`Roster`](crate::Roster) takes for lost events.
-    #[doc(hidden)]
     #[must_use]
-    pub fn hide_loss_report(self) -> Self {
+    pub(crate) fn hide_loss_report(self) -> Self {
         match self.fact {
             Fact::Updated { member, key, value } if *key == *LOSSY => {
                 Self { version: self.version, fact: Fact::LossReport { member, is_lossy: value.is_some() } }

@@ -155,6 +155,8 @@ mod context;
 mod detector;
 mod event;
 mod gossip;
+#[doc(hidden)]
+pub mod internal;
 mod limits;
 mod machine;
 mod members;
@@ -184,14 +186,7 @@ pub use members::registers::{
 };
 pub use members::view::{Member, Members, Peer};
 pub use node::Node;
-#[doc(hidden)]
-pub use node::commands::{Journal, JournalInput};
 pub use node::commands::{Membership, SetRegisters};
-#[doc(hidden)]
-pub use node::contact::{ENDED_PEERS, LOST_PEERS};
-// The re-export is hidden, and not the type, because rustdoc would omit its auto traits, which .ci/semver compares.
-#[doc(hidden)]
-pub use node::links::{AcceptedLink, BrokenLink, Link};
 pub use node::metrics::{MetricKind, Metrics};
 pub use node::snapshot::RestoreError;
 pub use roster::{Entry, Lost, Roster};

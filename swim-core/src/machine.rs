@@ -64,7 +64,6 @@ pub trait Machine {
 
     /// Returns how often the program has called `poll_notice`, if the machine has that function in place of the two above.
     /// [`Checked`](crate::Checked) does not see those calls.
-    #[doc(hidden)]
     fn notice_polls(&self) -> Option<u64> {
         None
     }

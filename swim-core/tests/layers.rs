@@ -14,7 +14,7 @@ const LAYERS: &[&[&str]] = &[
     &["detector", "refutation", "replay", "sync"],
     &["verify"],
     &["node"],
-    &["checked", "roster"],
+    &["checked", "internal", "roster"],
 ];
 
 #[test]

@@ -10,6 +10,7 @@ use swim_core::{
     Addr, BanOutcome, ClusterId, Config, Instant, Keyring, Local, Machine, Membership, Name, Node,
     RegisterError, SeedList, ZONE, is_reserved, read_zone,
 };
+use swim_talk::internal::TalkInternals as _;
 #[cfg(feature = "talk")]
 use swim_talk::{Talk, TalkConfig};
 use tracing::warn;
@@ -19,7 +20,7 @@ use crate::address::{address_from_state, guess_address};
 use crate::clock::{epoch_now, seed};
 use crate::discovery::{Discovery, LookupError, LookupResult, Resolve};
 use crate::endpoint::{Endpoint, HostPort, InvalidEndpoint, OwnEndpoint, PORT, parse_member};
-use crate::events::Events;
+use crate::events::{Events, hide_loss_reports};
 use crate::handle::{Handle, unexpected_end};
 use crate::io::Binding;
 use crate::key::{Ban, Identity, add_identity};
@@ -521,7 +522,7 @@ impl Launch {
         shared.lock().delivering = Some(|member| member.is_delivering().into());
         shared.lock().loss_warning = Some(LossWarning::new(M::node));
         configure(&mut shared.lock());
-        let started = run(handle.clone(), events.hide_loss_reports(), driving)?;
+        let started = run(handle.clone(), hide_loss_reports(events), driving)?;
         if let Some(carry) = carry {
             carry.into_inner().unwrap_or_else(PoisonError::into_inner)(&shared)?;
         }

@@ -13,6 +13,7 @@ use std::sync::mpsc::{self, Receiver, Sender};
 use std::time::Duration;
 use std::{io, mem, thread};
 
+use swim_core::internal::NodeInternals as _;
 use swim_core::{Addr, JoinStatus, Membership, SeedList};
 use tracing::{debug, info, warn};
 

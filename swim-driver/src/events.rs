@@ -9,6 +9,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll};
 
 use futures_core::Stream;
+use swim_core::internal::EventInternals;
 use swim_core::{Entry, Event, Fact, Machine, Membership, Name, Node, Roster};
 use tracing::{debug, info, warn};
 
@@ -43,16 +44,15 @@ impl<M: Machine> Events<M> {
     }
 }
 
-impl<M: Membership> Events<M> {
-    /// Keeps loss reports out of the `Updated` events. A member without messaging has no other reserved registers, so its
-    /// program may take each update for one of its own keys.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn hide_loss_reports(mut self) -> Self {
-        self.map = Event::hide_loss_report;
-        self
-    }
+/// Keeps loss reports out of the `Updated` events. A member without messaging has no other reserved registers, so its program
+/// may take each update for one of its own keys.
+#[must_use]
+pub fn hide_loss_reports<M: Membership>(mut events: Events<M>) -> Events<M> {
+    events.map = EventInternals::hide_loss_report;
+    events
+}
 
+impl<M: Membership> Events<M> {
     /// Logs each event with `tracing`, for a program that does not use them otherwise. The level is `warn` if
     /// [`needs_operator`] returns `true`. Returns when the member has ended.
     pub async fn log(mut self) {

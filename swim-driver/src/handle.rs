@@ -67,16 +67,6 @@ impl<M: Machine> WeakHandle<M> {
     pub fn upgrade(&self) -> Option<Handle<M>> {
         self.owner.upgrade().map(|owner| Handle { owner })
     }
-
-    /// Returns a handle that does not keep the machine running, unless that has ended. For adapters whose threads end with
-    /// the process, so that `main` always has the last handle.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn upgrade_unowned(&self) -> Option<Handle<M>> {
-        let shared = self.shared.upgrade()?;
-        let is_running = !shared.lock_unless_forked()?.has_ended();
-        is_running.then(|| Handle { owner: Arc::new(Owner { shared, on_drop: None }) })
-    }
 }
 
 impl<M: Machine> Clone for WeakHandle<M> {
@@ -350,38 +340,14 @@ impl<M: Membership> Handle<M> {
     /// notify the other members. After `time`, but no earlier than after 0.2 s, the member ends without their confirmation.
     #[allow(clippy::must_use_candidate, reason = "a program that exits does not need the result")]
     pub async fn leave_within(&self, time: Duration) -> bool {
-        let leave = self.leave_by_deadline(time);
+        let leave = leave_by_deadline(self, time);
         if self.owner.shared.runtime.get().is_none() || self.owner.shared.lock().has_ended() {
             return leave.await;
         }
         if let Ok(left) = self.timeout(time.clamp(NOTICE_TIME, LEAVE_TIME_MAX), leave).await {
             return left;
         }
-        self.end_leave().await
-    }
-
-    /// Ends a [leave](Self::leave_by_deadline) whose time is over, and returns its result. For callers with their own timer.
-    #[doc(hidden)]
-    pub async fn end_leave(&self) -> bool {
-        self.shutdown().await;
-        self.with(|member, _| {
-            member.node().local().state() == swim_core::State::Left && member.leave_warning().is_none()
-        })
-    }
-
-    /// Like [`leave_within`](Self::leave_within), but waits for the confirmations of other members beyond `time`. For
-    /// callers with their own timer.
-    #[doc(hidden)]
-    pub async fn leave_by_deadline(&self, time: Duration) -> bool {
-        let reserved = Duration::from_secs(1).min(time / 2);
-        self.leave_by(|member, now| member.leave_within(now, time - reserved)).await
-    }
-
-    /// Leaves it to the caller to report [`Membership::leave_warning`]. For bindings that have their own log.
-    #[doc(hidden)]
-    pub fn mute_leave_warning(&self) {
-        self.owner.shared.lock().end_warning =
-            Some(|member| unexpected_end(member.node()).map(ToString::to_string));
+        end_leave(self).await
     }
 
     async fn leave_by(&self, leave: impl FnOnce(&mut M, Instant)) -> bool {
@@ -547,15 +513,6 @@ impl<M: Machine> Handle<M> {
         streams.chain([&bound.datagrams, &bound.listener]).map(|socket| Arc::clone(socket) as _).collect()
     }
 
-    /// Closes a forked process's copy of the lock on the state file, so that the parent can restart after a crash while
-    /// this process lives. It is for a child that cannot drop all its handles, and has no effect in the parent.
-    #[doc(hidden)]
-    pub fn release_inherited_state_file(&self) {
-        if self.is_forked() {
-            self.owner.shared.close_state_file();
-        }
-    }
-
     /// Returns the counters of the driver.
     #[must_use]
     pub fn stats(&self) -> IoStats {
@@ -579,15 +536,6 @@ impl<M: Machine> Handle<M> {
     pub async fn shutdown(&self) {
         self.abort();
         self.closed().await;
-    }
-
-    /// Makes the drop of the last handle call `wait` once it has begun the leave. That handle can also be inside another value,
-    /// such as a store. For adapters whose threads end with the process. Only the first call has an effect.
-    #[doc(hidden)]
-    pub fn on_last_drop(&self, wait: fn(&LastDrop<M>)) {
-        if let Some(on_drop) = &self.owner.on_drop {
-            let _first = on_drop.wait.set(wait);
-        }
     }
 
     /// Waits until the machine has ended, the driver has stopped, all descriptors are closed and the state is saved.
@@ -714,6 +662,52 @@ impl fmt::Display for Value {
 impl fmt::Debug for Value {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "\"{}\"", self.0.escape_ascii())
+    }
+}
+
+/// Returns a handle that does not keep the machine running, unless that has ended. For adapters whose threads end with the
+/// process, so that `main` always has the last handle.
+#[must_use]
+pub fn upgrade_unowned<M: Machine>(weak: &WeakHandle<M>) -> Option<Handle<M>> {
+    let shared = weak.shared.upgrade()?;
+    let is_running = !shared.lock_unless_forked()?.has_ended();
+    is_running.then(|| Handle { owner: Arc::new(Owner { shared, on_drop: None }) })
+}
+
+/// Like [`Handle::leave_within`], but waits for the confirmations of other members beyond `time`. For callers with their own
+/// timer.
+pub async fn leave_by_deadline<M: Membership>(handle: &Handle<M>, time: Duration) -> bool {
+    let reserved = Duration::from_secs(1).min(time / 2);
+    handle.leave_by(|member, now| member.leave_within(now, time - reserved)).await
+}
+
+/// Ends a [leave](leave_by_deadline) whose time is over, and returns its result.
+pub async fn end_leave<M: Membership>(handle: &Handle<M>) -> bool {
+    handle.shutdown().await;
+    handle.with(|member, _| {
+        member.node().local().state() == swim_core::State::Left && member.leave_warning().is_none()
+    })
+}
+
+/// Leaves it to the caller to report [`Membership::leave_warning`]. For bindings that have their own log.
+pub fn mute_leave_warning<M: Membership>(handle: &Handle<M>) {
+    handle.owner.shared.lock().end_warning =
+        Some(|member| unexpected_end(member.node()).map(ToString::to_string));
+}
+
+/// Closes a forked process's copy of the lock on the state file, so that the parent can restart after a crash while this
+/// process lives. It is for a child that cannot drop all its handles, and has no effect in the parent.
+pub fn release_inherited_state_file<M: Machine>(handle: &Handle<M>) {
+    if handle.is_forked() {
+        handle.owner.shared.close_state_file();
+    }
+}
+
+/// Makes the drop of the last handle call `wait` once it has begun the leave. That handle can also be inside another value,
+/// such as a store. For adapters whose threads end with the process. Only the first call has an effect.
+pub fn on_last_drop<M: Machine>(handle: &Handle<M>, wait: fn(&LastDrop<M>)) {
+    if let Some(on_drop) = &handle.owner.on_drop {
+        let _first = on_drop.wait.set(wait);
     }
 }
 

@@ -108,6 +108,11 @@ pub use turn::{Driving, Interest, Simulated, Source, Turn, simulate, start};
 pub mod internal {
     pub use crate::address::*;
     pub use crate::discovery::*;
+    pub use crate::events::hide_loss_reports;
+    pub use crate::handle::{
+        end_leave, leave_by_deadline, mute_leave_warning, on_last_drop, release_inherited_state_file,
+        upgrade_unowned,
+    };
     pub use crate::key_text::*;
     pub use crate::last_drop::LastDrop;
     pub use crate::routes::*;
@@ -115,4 +120,9 @@ pub mod internal {
     pub use crate::sockets::can_reach;
     pub use crate::state_file::*;
     pub use crate::system::files::private;
+    #[cfg(feature = "talk")]
+    pub use crate::talk::{
+        serve::{requests_for_handler, with_token},
+        store::stores_ready_once_joined,
+    };
 }

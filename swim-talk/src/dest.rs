@@ -6,8 +6,8 @@ use core::fmt;
 
 use swim_core::{Fact, Member, MemberId, Name};
 
-use crate::owners::ShardKey;
 use crate::codec_error::CodecError;
+use crate::owners::ShardKey;
 
 /// The members that receive a message or a request.
 #[derive(Clone, Copy)]

@@ -3,7 +3,9 @@
 use alloc::vec::Vec;
 use core::fmt;
 
-use swim_core::{ENDED_PEERS, JoinError, LOST_PEERS, MemberId, Name};
+use swim_core::internal::NodeInternals as _;
+use swim_core::internal::{ENDED_PEERS, LOST_PEERS};
+use swim_core::{JoinError, MemberId, Name};
 
 /// Maximum number of members that the text names.
 const NAMED_MAX: usize = 5;

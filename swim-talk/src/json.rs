@@ -4,8 +4,8 @@ use bytes::Bytes;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::schema::find_non_finite;
 use crate::codec_error::CodecError;
+use crate::schema::find_non_finite;
 use crate::topic::{Format, FormatName};
 
 /// JSON, for programs in other languages, for types that change, and for those that need a self-describing format.

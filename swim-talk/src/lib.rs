@@ -170,6 +170,8 @@ mod flush_error;
 mod groups;
 mod header;
 mod inbox;
+#[doc(hidden)]
+pub mod internal;
 #[cfg(feature = "json")]
 mod json;
 mod links;
@@ -206,8 +208,6 @@ pub use locks::{
     ClaimId, ClaimState, InvalidVoterFile, LockError, LockInfo, LockSettings, LockStatus, VoterRecord,
     VoterState,
 };
-#[doc(hidden)]
-pub use message::Deliveries;
 pub use message::{
     CallId, Delivery, FlushId, InboxId, InvalidTrace, Loss, Message, Request, RequestId, Stamp, TraceContext,
     WatchId,

@@ -11,9 +11,9 @@ use bytes::{Buf as _, Bytes};
 use serde::{Deserialize, Serialize};
 use swim_core::{Instant, MemberId};
 
-use crate::schema::SenderSchema;
 use crate::codec_error::CodecError;
-use crate::topic::{TopicId};
+use crate::schema::SenderSchema;
+use crate::topic::TopicId;
 
 /// An item of an inbox, returned by [`Talk::next_delivery`](crate::Talk::next_delivery).
 ///
@@ -113,7 +113,7 @@ impl Message {
         self.topic
     }
 
-    /// Returns the name of the topic as its sender [states](crate::Talk::tell_named) it, which it does if a parent topic
+    /// Returns the name of the topic as its sender states it, which it does if a parent topic
     /// has subscribers. `None` for requests, names of more than 255 bytes, and senders before version 0.5.
     #[must_use]
     pub fn topic_name(&self) -> Option<&Arc<str>> {

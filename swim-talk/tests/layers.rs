@@ -5,7 +5,18 @@ mod layers;
 
 /// Each module uses only those in earlier lines.
 const LAYERS: &[&[&str]] = &[
-    &["audit", "codec_error", "config", "deadline", "flush_error", "overload", "parts", "seeded", "sha256", "stats"],
+    &[
+        "audit",
+        "codec_error",
+        "config",
+        "deadline",
+        "flush_error",
+        "overload",
+        "parts",
+        "seeded",
+        "sha256",
+        "stats",
+    ],
     &["owners"],
     &["dest"],
     &["call_error"],
@@ -20,6 +31,7 @@ const LAYERS: &[&[&str]] = &[
     &["broadcast", "calls", "publish", "responder"],
     &["locks", "store", "typed"],
     &["talk"],
+    &["internal"],
 ];
 
 #[test]

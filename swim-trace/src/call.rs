@@ -7,9 +7,10 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use siphasher::sip::SipHasher13;
+use swim_core::internal::JournalInput;
+use swim_core::internal::NodeInternals as _;
 use swim_core::{
-    Addr, Ban, Event, Instant, JournalInput, KeyId, Machine as _, MemberId, Node, SeedList, StreamId,
-    StreamInput, Transmit,
+    Addr, Ban, Event, Instant, KeyId, Machine as _, MemberId, Node, SeedList, StreamId, StreamInput, Transmit,
 };
 
 use crate::encoding::{self, Listed, Named, StreamEncoding};

@@ -7,7 +7,9 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 
 use serde::{Deserialize, Serialize};
-use swim_core::{Event, Instant, Journal, JournalInput, Node, RestoreError, Transmit};
+use swim_core::internal::NodeInternals as _;
+use swim_core::internal::{Journal, JournalInput};
+use swim_core::{Event, Instant, Node, RestoreError, Transmit};
 
 use crate::call::{Call, Kind, Output};
 use crate::encoding::Named;

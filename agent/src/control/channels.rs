@@ -6,7 +6,9 @@ use std::time::Duration;
 use serf_rpc::{Query, Record, to_msgpack};
 use smol::Timer;
 use smol::stream::{self, Boxed, StreamExt};
-use swim_core::{Contact, ENDED_PEERS, LOST_PEERS, Node};
+use swim_core::internal::NodeInternals as _;
+use swim_core::internal::{ENDED_PEERS, LOST_PEERS};
+use swim_core::{Contact, Node};
 use swim_driver::ChannelState;
 
 use crate::adapter::Handle;

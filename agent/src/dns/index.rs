@@ -5,6 +5,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
+use swim_core::internal::NodeInternals as _;
 use swim_core::{Contact, Instant, Member, MemberId, Name, Node, State};
 
 use crate::adapter::{Handle, own_name, read_members};

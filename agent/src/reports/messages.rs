@@ -16,6 +16,7 @@ use serde_json::json;
 use serf_rpc::LogLevel;
 use smol::future::yield_now;
 use swim_core::{Instant, MemberId, Name};
+use swim_talk::internal::SubscribeInternals as _;
 use swim_talk::{
     CallError, CallErrorKind, CallEvent, CallId, CallOptions, Delivery, FormatName, InboxId, Message,
     OwnedDest, Raw, RawResponse, RequestId, ResponseError, Stamp, SubscribeOptions, Talk, TopicId,

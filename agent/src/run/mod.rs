@@ -18,6 +18,7 @@ use std::time::Duration;
 use adapter_std::Sockets;
 use clap::Args;
 use smol::net::TcpListener;
+use swim_core::internal::NodeInternals as _;
 use swim_core::{Instant, SeedList};
 use swim_driver::Events;
 use swim_driver::internal::{StateFile, follow_selector};
@@ -354,7 +355,8 @@ mod tests {
     use std::sync::mpsc;
 
     use adapter_std::epoch_now;
-    use swim_core::{ClusterId, Config, Event, Journal, JournalInput, Keyring, Local, Name, Node, Transmit};
+    use swim_core::internal::{Journal, JournalInput};
+    use swim_core::{ClusterId, Config, Event, Keyring, Local, Name, Node, Transmit};
 
     use super::*;
     use crate::endpoint::parse_peer;

@@ -14,6 +14,7 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::net::IpAddr;
 
+use swim_core::internal::NodeInternals as _;
 use swim_core::{Instant, Name, Node};
 
 use crate::trouble::history::History;

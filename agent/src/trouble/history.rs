@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
+use swim_core::internal::NodeInternals as _;
 use swim_core::{Epoch, Fact, Instant, Member, Name, Peer};
 
 use crate::departures::Failure;

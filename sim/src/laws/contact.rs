@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use swim_core::internal::NodeInternals as _;
 use swim_core::{Contact, Epoch, Instant, JoinStatus, Member, Name, Node, Record, Snapshot, State};
 
 use super::HasNode;

@@ -120,6 +120,7 @@ mod wire;
 use foldhash::fast::FixedState;
 use indexmap::{IndexMap, IndexSet};
 use swim_codec::Header;
+use swim_core::internal::NodeInternals as _;
 use swim_core::{ClusterId, Event, Keyring, Machine, MemberId, Membership as _, Name, Node, Transmit};
 
 #[cfg(feature = "scenarios")]

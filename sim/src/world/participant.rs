@@ -8,6 +8,7 @@ use swim_core::{
     Transmit,
 };
 use swim_talk::Talk;
+use swim_talk::internal::TalkInternals as _;
 
 use super::World;
 use super::attack::Attack;

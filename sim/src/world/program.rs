@@ -17,6 +17,8 @@ use swim_core::{
     Addr, Epoch, Event, Instant, Machine, Member, MemberId, Name, Node, State, StreamId, StreamInput,
     Transmit,
 };
+use swim_talk::internal::SubscribeInternals as _;
+use swim_talk::internal::TalkInternals as _;
 use swim_talk::{Bytes, Message, StoreConfig, SubscribeOptions, Talk, TalkConfig, TopicId};
 
 use crate::laws::HasNode;

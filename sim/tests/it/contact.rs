@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use sim::{NodeId, Nodes, Rng, Seed};
 use swim_codec::{Claim, Record, Snapshot, SnapshotWriter, Status};
+use swim_core::internal::NodeInternals as _;
 use swim_core::{Config, Contact, MemberId, Membership as _, MissingMember, Name, Node};
 
 const SECOND: Duration = Duration::from_secs(1);

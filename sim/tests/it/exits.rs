@@ -7,6 +7,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use sim::{Cluster, Kernel, NodeId, Nodes, Rng, Seed, Step};
+use swim_core::internal::NodeInternals as _;
 use swim_core::{
     Addr, ClusterId, Config, Epoch, Fact, Key, Keyring, Local, Machine as _, Member, MemberId, Name, Node,
     OperatorKey, State, StreamId, Suite, Transmit, ZONE,

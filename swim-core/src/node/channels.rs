@@ -108,9 +108,8 @@ impl Node {
 
     /// Like [`unconfirmed_channels`](Self::unconfirmed_channels), for the writes until this time. Returns 0 if this
     /// node is the first member, or all others have left.
-    #[doc(hidden)]
     #[must_use]
-    pub fn unconfirmed_channels_until(&self, time: Instant) -> usize {
+    pub(crate) fn unconfirmed_channels_until(&self, time: Instant) -> usize {
         match self.receivers() {
             Receivers::None => 0,
             Receivers::Live | Receivers::Awaited(_) | Receivers::Unreachable => {

@@ -67,9 +67,8 @@ impl Node {
     }
 
     /// Returns whether [`SeedList::Pending`] still holds.
-    #[doc(hidden)]
     #[must_use]
-    pub fn is_resolving_seeds(&self) -> bool {
+    pub(crate) fn is_resolving_seeds(&self) -> bool {
         self.sync.is_resolving_seeds()
     }
 

@@ -33,18 +33,16 @@ impl Node {
     }
 
     /// Returns whether the state is [`Contact::PresumedFirst`].
-    #[doc(hidden)]
     #[must_use]
-    pub fn is_presumed_first(&self) -> bool {
+    pub(crate) fn is_presumed_first(&self) -> bool {
         self.contact() == Contact::PresumedFirst
     }
 
     /// Returns whether no other member is live, and one of them has failed, so that it may lack what this node has written. The
     /// first member of a cluster has lost none, and neither has one whose peers have all left or were banned.
     /// [`contact`](Self::contact) says whether a failed member may still be running.
-    #[doc(hidden)]
     #[must_use]
-    pub fn has_lost_peers(&self) -> bool {
+    pub(crate) fn has_lost_peers(&self) -> bool {
         matches!(self.peers(), Peers::Absent(Absence::Ended | Absence::Silent))
     }
 
@@ -56,9 +54,8 @@ impl Node {
 
     /// Returns whether a member is dead only because it was silent while this node was [cut off](Contact::CutOff). That says
     /// nothing about the member, until a minute after any member has answered a probe again.
-    #[doc(hidden)]
     #[must_use]
-    pub fn doubts_failure_of(&self, member: MemberId) -> bool {
+    pub(crate) fn doubts_failure_of(&self, member: MemberId) -> bool {
         let row = self.cx.table.find_id(member).and_then(|index| self.cx.table.get(index));
         row.is_some_and(|row| self.cx.contact.doubts(&row, &self.cx.keyring))
     }
@@ -78,9 +75,8 @@ impl Node {
 
     /// Returns a probe interval for each probe that a member has answered. This clock stands still while the node reaches
     /// nobody, so it tells how long others have had to learn something.
-    #[doc(hidden)]
     #[must_use]
-    pub fn time_in_contact(&self) -> Duration {
+    pub(crate) fn time_in_contact(&self) -> Duration {
         self.cx.contact.time_in_contact
     }
 

@@ -24,15 +24,13 @@ impl Node {
     }
 
     /// Returns the open [watches](Self::watch_exits), outbound and inbound, each with the member at its other end.
-    #[doc(hidden)]
-    pub fn watches(&self) -> impl Iterator<Item = (StreamId, MemberId)> {
+    pub(crate) fn watches(&self) -> impl Iterator<Item = (StreamId, MemberId)> {
         self.watches.iter()
     }
 
     /// Returns whether a stream that is being connected is for a watch, or checks an exit. For the laws of the simulator.
-    #[doc(hidden)]
     #[must_use]
-    pub fn dials_for_watch(&self, stream: StreamId) -> bool {
+    pub(crate) fn dials_for_watch(&self, stream: StreamId) -> bool {
         let mut exchanges = self.cx.exchanges.iter();
         exchanges
             .any(|it| it.stream == stream && matches!(it.phase, Phase::Connecting(Purpose::Watch { .. })))

@@ -37,15 +37,13 @@ impl Inbound {
 
 impl Node {
     /// Returns the last few members whose probes have reached this node at its advertised address, and when.
-    #[doc(hidden)]
-    pub fn last_probers(&self) -> impl Iterator<Item = (Member<'_>, Instant)> {
+    pub(crate) fn last_probers(&self) -> impl Iterator<Item = (Member<'_>, Instant)> {
         self.inbound.probers.iter().flatten().filter_map(|&(time, id)| Some((self.member_by_id(id)?, time)))
     }
 
     /// Returns the member that has last suspected this node or declared it dead, and when this node learned of that.
-    #[doc(hidden)]
     #[must_use]
-    pub fn last_accuser(&self) -> Option<(Member<'_>, Instant)> {
+    pub(crate) fn last_accuser(&self) -> Option<(Member<'_>, Instant)> {
         let (time, id) = self.inbound.accuser?;
         Some((self.member_by_id(id)?, time))
     }

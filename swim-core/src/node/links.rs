@@ -203,8 +203,7 @@ fn frame_end(prefix: [u8; STREAM_PREFIX_LEN]) -> Result<usize, BrokenLink> {
 impl Node {
     /// Sends a payload to a member in one datagram. Like any datagram, it may be lost; one that does not fit is
     /// dropped.
-    #[doc(hidden)]
-    pub fn send_payload(&mut self, to: MemberId, payload: &[u8]) {
+    pub(crate) fn send_payload(&mut self, to: MemberId, payload: &[u8]) {
         self.record(self.cx.now, &JournalInput::SendPayload { to, payload });
         if let Some(to) = self.cx.table.find_id(to) {
             self.cx.send(Outgoing::Payload { to, payload: payload.into() });
@@ -213,9 +212,8 @@ impl Node {
 
     /// Returns the next payload that a member has sent in a datagram, if [links](Self::open_links) are enabled. Call
     /// this after each [`handle_datagram`](crate::Machine::handle_datagram) until it returns `None`.
-    #[doc(hidden)]
     #[must_use]
-    pub fn next_payload(&mut self) -> Option<(MemberId, Box<[u8]>)> {
+    pub(crate) fn next_payload(&mut self) -> Option<(MemberId, Box<[u8]>)> {
         self.payloads.pop_front()
     }
 
@@ -234,8 +232,7 @@ impl Node {
 // Links, for a machine around the node.
 impl Node {
     /// Enables links. From now on, [`accept_link`](Self::accept_link) returns inbound ones.
-    #[doc(hidden)]
-    pub fn open_links(&mut self) {
+    pub(crate) fn open_links(&mut self) {
         self.record(self.cx.now, &JournalInput::OpenLinks);
         if !mem::replace(&mut self.has_links, true) {
             self.cx.headers.begin_links(self.cx.rng.u64());
@@ -244,8 +241,7 @@ impl Node {
 
     /// Returns a new link to a live member, with the address to [connect](crate::Transmit::Connect) its stream to. The
     /// caller owns the stream. Returns `None` if the member is not live.
-    #[doc(hidden)]
-    pub fn dial_link(&mut self, peer: MemberId) -> Option<(Link, Addr)> {
+    pub(crate) fn dial_link(&mut self, peer: MemberId) -> Option<(Link, Addr)> {
         self.record(self.cx.now, &JournalInput::DialLink(peer));
         let row = self.cx.table.find_id(peer).and_then(|index| self.cx.table.get(index))?;
         let (addr, epoch) = row.is_live().then(|| (row.addr(), row.epoch))?;
@@ -267,16 +263,18 @@ impl Node {
 
     /// Returns the next inbound link. The caller owns its stream. Call this after each
     /// [`handle_stream`](crate::Machine::handle_stream) until it returns `None`.
-    #[doc(hidden)]
     #[must_use]
-    pub fn accept_link(&mut self) -> Option<AcceptedLink> {
+    pub(crate) fn accept_link(&mut self) -> Option<AcceptedLink> {
         self.accepted_links.pop_front()
     }
 
     /// Starts the next frame of a link at the end of `buf`. Add as many payloads as fit, and then seal it. Returns
     /// `None` if the link is not [ready](Link::is_ready), or if the node has no sequences left.
-    #[doc(hidden)]
-    pub fn link_frame<'a>(&'a mut self, link: &mut Link, buf: &'a mut Vec<u8>) -> Option<FrameWriter<'a>> {
+    pub(crate) fn link_frame<'a>(
+        &'a mut self,
+        link: &mut Link,
+        buf: &'a mut Vec<u8>,
+    ) -> Option<FrameWriter<'a>> {
         let Order { peer, echo, challenge, is_paired, .. } = &mut link.order;
         let echo = echo.as_mut()?;
         if *is_paired && challenge.is_some() {
@@ -305,8 +303,7 @@ impl Node {
     /// # Errors
     ///
     /// [`BrokenLink`] if the input is not the peer's next frame. The reason is counted in [`Node::stats`].
-    #[doc(hidden)]
-    pub fn read_link<'a, 'b: 'a>(
+    pub(crate) fn read_link<'a, 'b: 'a>(
         &mut self,
         link: &'a mut Link,
         input: &mut &'b mut [u8],
@@ -339,8 +336,7 @@ impl Node {
     }
 
     /// Returns a random number for the machine around the node. It depends on the node's seed.
-    #[doc(hidden)]
-    pub fn random(&mut self) -> u64 {
+    pub(crate) fn random(&mut self) -> u64 {
         self.record(self.cx.now, &JournalInput::Random);
         self.cx.rng.u64()
     }

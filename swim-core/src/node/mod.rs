@@ -111,8 +111,7 @@ pub struct Node {
 
 impl Node {
     /// Records all further calls and results of this node in `journal`, including calls of a machine around it.
-    #[doc(hidden)]
-    pub fn keep_journal(&mut self, journal: Box<dyn Journal>) {
+    pub(crate) fn keep_journal(&mut self, journal: Box<dyn Journal>) {
         self.journal = Some(AssertUnwindSafe(journal));
     }
 
@@ -377,16 +376,14 @@ impl Node {
 
     /// Returns a number that rises with the [`version`](Self::version), with each change of a register `talk/store`, and
     /// with each restart of a member.
-    #[doc(hidden)]
     #[must_use]
-    pub fn internal_version(&self) -> u64 {
+    pub(crate) fn internal_version(&self) -> u64 {
         self.version() + self.cx.store_changes
     }
 
     /// Returns the time at which this node has learned of a member's last restart, if that is among the last 256 of all members.
-    #[doc(hidden)]
     #[must_use]
-    pub fn restarted_at(&self, member: MemberId) -> Option<Instant> {
+    pub(crate) fn restarted_at(&self, member: MemberId) -> Option<Instant> {
         self.cx.restarts.time_of(member)
     }
 
@@ -443,9 +440,8 @@ impl Node {
 
     /// Returns how often this node was declared dead while it was running. Members that believed it have dropped all
     /// streams to this node.
-    #[doc(hidden)]
     #[must_use]
-    pub fn heard_deaths(&self) -> u64 {
+    pub(crate) fn heard_deaths(&self) -> u64 {
         self.refutation.deaths()
     }
 

@@ -328,8 +328,7 @@ impl Node {
     }
 
     /// Handles a key mismatch on a link. Replaying a journal calls this, because the link itself is not recorded.
-    #[doc(hidden)]
-    pub fn on_key_mismatch(&mut self, sender: MemberId, key: Option<KeyId>) {
+    pub(crate) fn on_key_mismatch(&mut self, sender: MemberId, key: Option<KeyId>) {
         self.report_mismatch(KeyMismatch { sender, key });
     }
 

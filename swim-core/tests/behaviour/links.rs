@@ -1,9 +1,10 @@
 //! Links: ordered, authenticated streams between two members.
 
 use swim_codec::{Challenge, Cookie, LinkMessage, LinkMessages, LinkOpen, Message, Nonce, Proof};
+use swim_core::internal::NodeInternals as _;
+use swim_core::internal::{AcceptedLink, BrokenLink, Link};
 use swim_core::{
-    AcceptedLink, BrokenLink, Config, DropReason, Identity, Keyring, Link, Machine as _, Node, OperatorKey,
-    StreamId, StreamInput, Transmit,
+    Config, DropReason, Identity, Keyring, Machine as _, Node, OperatorKey, StreamId, StreamInput, Transmit,
 };
 
 use crate::lab::{Puppet, SECOND, addr, keyring, local, name};

@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 
 use swim_codec::Message;
+use swim_core::internal::NodeInternals as _;
 use swim_core::{Config, DropReason, JoinFailure, Machine as _, StreamId, StreamInput};
 
 use crate::lab::{Lab, Puppet, SECOND, Sent, ping, sync};

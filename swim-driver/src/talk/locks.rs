@@ -9,6 +9,7 @@ use std::task::{Context, Poll, Wake, Waker};
 use std::time::Duration;
 
 use swim_core::Instant;
+use swim_talk::internal::TalkInternals as _;
 use swim_talk::{ClaimId, ClaimState, LockError, LockInfo, LockSettings, LockStatus, Talk};
 
 use super::Tasks;

@@ -15,6 +15,7 @@ use std::task::{Context, Poll, Wake, Waker};
 use std::time::Duration;
 
 use swim_core::{Instant, Machine, MemberId, RegisterError};
+use swim_talk::internal::TalkInternals as _;
 use swim_talk::{
     Bytes, CallError, CallOptions, Dest, FlushError, FlushId, Format, FormatName, Postcard, Request,
     SendError, Stamp, SubscribeOptions, Talk, Topic, TopicId, TypedCall,
@@ -356,7 +357,7 @@ impl Handle<Talk> {
 }
 
 // Declared here, because the adapters document the methods of `Handle` in the order of the source.
-mod serve;
+pub(crate) mod serve;
 
 /// # Services without a handler
 impl Handle<Talk> {
@@ -389,36 +390,6 @@ impl Handle<Talk> {
         self.open_service(topics, rules, false)
     }
 
-    /// Like [`requests`](Self::requests), for the handler of an adapter's `serve`. If the topic is served again, the stream
-    /// ends after the requests that it has accepted.
-    ///
-    /// # Errors
-    ///
-    /// See [`Talk::open`].
-    #[doc(hidden)]
-    pub fn requests_for_handler<Q, A, F: Format<Q> + Format<A>>(
-        &self,
-        topic: &Topic<Q, A, F>,
-        rules: SubscribeOptions,
-    ) -> Result<Requests<Q, A, F>, RegisterError> {
-        self.requests_for_handler_on(&[topic], rules)
-    }
-
-    /// Like [`requests_for_handler`](Self::requests_for_handler), for one topic in several formats. A later service of the
-    /// first one replaces the handler.
-    ///
-    /// # Errors
-    ///
-    /// See [`Talk::open`].
-    #[doc(hidden)]
-    pub fn requests_for_handler_on<Q, A, F: Format<Q> + Format<A>>(
-        &self,
-        topics: &[&Topic<Q, A, F>],
-        rules: SubscribeOptions,
-    ) -> Result<Requests<Q, A, F>, RegisterError> {
-        self.open_service(topics, rules, !topics.is_empty())
-    }
-
     fn open_service<Q, A, F: Format<Q> + Format<A>>(
         &self,
         topics: &[&Topic<Q, A, F>],
@@ -434,7 +405,7 @@ impl Handle<Talk> {
             return Err(RegisterError::Leaving);
         }
         let service = self.shared().command(&mut state, |talk, now| {
-            talk.serve(now, topics, rules).inspect(|service| talk.read_only_requests(service))
+            talk.serve(now, topics, rules).inspect(|service| talk.read_only_requests(service.id()))
         })?;
         state.replace_handlers(&ids, service.id());
         let is_replaced = is_handler.then(|| state.add_handler(ids[0], service.id()));
@@ -459,7 +430,7 @@ impl WeakHandle<Talk> {
 }
 
 mod locks;
-mod store;
+pub(crate) mod store;
 
 /// # Bytes
 impl Handle<Talk> {

@@ -6,6 +6,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use swim_talk::internal::TalkInternals as _;
 use swim_talk::{InboxId, Talk, TopicId};
 
 use crate::state::{Handler, Shared, State};

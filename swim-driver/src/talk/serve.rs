@@ -140,7 +140,7 @@ impl Handle<Talk> {
         F: Format<Q> + Format<A> + 'static,
         R: Future<Output = ()> + Send + 'static,
     {
-        let mut requests = self.requests_for_handler(topic, options)?;
+        let mut requests = requests_for_handler(self, &[topic], options)?;
         // Not a handle, so that the member leaves when the program drops its last one, although it still serves.
         let shared = Arc::clone(self.shared());
         Ok(self.spawn(async move {
@@ -218,14 +218,25 @@ impl<Q, A, F: Format<Q> + Format<A>> Stream for Requests<Q, A, F> {
     }
 }
 
-impl<Q, A, F> Incoming<Q, A, F> {
-    /// Keeps `token` until the request is answered or dropped. For adapters that count the requests of a thread.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn with_token(mut self, token: Arc<()>) -> Self {
-        self.pending.token = Some(token);
-        self
-    }
+/// Like [`Handle::requests_on`], for the handler of an adapter's `serve`, with one topic in one or more formats. If the first
+/// one is served again, the stream ends after the requests that it has accepted.
+///
+/// # Errors
+///
+/// See [`Talk::open`].
+pub fn requests_for_handler<Q, A, F: Format<Q> + Format<A>>(
+    handle: &Handle<Talk>,
+    topics: &[&Topic<Q, A, F>],
+    rules: SubscribeOptions,
+) -> Result<Requests<Q, A, F>, RegisterError> {
+    handle.open_service(topics, rules, !topics.is_empty())
+}
+
+/// Keeps `token` until the request is answered or dropped. For adapters that count the requests of a thread.
+#[must_use]
+pub fn with_token<Q, A, F>(mut request: Incoming<Q, A, F>, token: Arc<()>) -> Incoming<Q, A, F> {
+    request.pending.token = Some(token);
+    request
 }
 
 impl<Q, A, F: Format<A>> Incoming<Q, A, F> {
@@ -324,7 +335,7 @@ struct PendingRequest<A, F> {
     has_waited: AtomicBool,
     /// Those that share the request, and wait for its cancellation or for room. Most requests have none.
     tasks: OnceLock<Arc<Tasks>>,
-    /// See [`Incoming::with_token`].
+    /// See [`with_token`].
     token: Option<Arc<()>>,
 }
 

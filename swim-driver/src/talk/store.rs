@@ -74,12 +74,6 @@ impl Handle<Talk> {
         self.wait_for_stores(StoresWait::default()).await
     }
 
-    /// Like [`stores_ready`](Self::stores_ready), but also waits while no seed responds. For callers with their own timer.
-    #[doc(hidden)]
-    pub async fn stores_ready_once_joined(&self) -> Result<(), StoreError> {
-        self.wait_for_stores(StoresWait::until_joined()).await
-    }
-
     async fn wait_for_stores(&self, mut wait: StoresWait) -> Result<(), StoreError> {
         poll_fn(|cx| {
             let mut state = self.shared().lock();
@@ -137,6 +131,15 @@ impl Handle<Talk> {
         let watch = self.with(|talk, _| talk.watch_store(prefix))?;
         Ok(StoreChanges { shared: Arc::clone(self.shared()), watch })
     }
+}
+
+/// Like [`Handle::stores_ready`], but also waits while no seed responds. For callers with their own timer.
+///
+/// # Errors
+///
+/// See there.
+pub async fn stores_ready_once_joined(handle: &Handle<Talk>) -> Result<(), StoreError> {
+    handle.wait_for_stores(StoresWait::until_joined()).await
 }
 
 /// The key-values of this member. It keeps the member running, like a [`Handle`]. Dropping it removes no values.

@@ -10,9 +10,10 @@ use std::time::Duration;
 
 use futures_core::Stream;
 use swim_core::{Instant, MemberId};
+use swim_talk::internal::Deliveries;
+use swim_talk::internal::TalkInternals as _;
 use swim_talk::{
-    Bytes, CodecError, Deliveries, Delivery, Format, InboxId, Loss, Postcard, Stamp, Talk, TopicId,
-    TypedInbox,
+    Bytes, CodecError, Delivery, Format, InboxId, Loss, Postcard, Stamp, Talk, TopicId, TypedInbox,
 };
 
 use crate::handle::Handle;

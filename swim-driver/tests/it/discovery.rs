@@ -7,6 +7,7 @@ use std::task::Waker;
 use std::thread;
 use std::time::Duration;
 
+use swim_core::internal::NodeInternals as _;
 use swim_core::{Addr, ClusterId, Config, Instant, JoinStatus, Keyring, Local, Name, Node, SeedList};
 use swim_driver::internal::{Discovery, LookupError, LookupResult, Resolve};
 use swim_driver::{Builder, Driving, Options, Sockets, epoch_now, start};

@@ -23,6 +23,7 @@ use core::cmp::Reverse;
 use core::time::Duration;
 
 use bytes::Bytes;
+use swim_core::internal::NodeInternals as _;
 use swim_core::{Instant, MemberId};
 
 use super::balance::{Candidate, Choice};

@@ -28,6 +28,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
+use swim_core::internal::NodeInternals as _;
 use swim_core::{Epoch, Instant, JoinStatus, MemberId};
 
 use self::balance::Balance;

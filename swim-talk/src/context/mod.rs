@@ -6,6 +6,7 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use bytes::Bytes;
+use swim_core::internal::NodeInternals as _;
 use swim_core::{Epoch, Instant, JoinStatus, Member, MemberId, Node, State};
 
 use crate::config::TalkConfig;

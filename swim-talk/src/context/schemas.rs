@@ -22,12 +22,12 @@ use core::time::Duration;
 use bytes::Bytes;
 use swim_core::{Epoch, Instant, MemberId};
 
+use crate::codec_error::CodecError;
 use crate::context::{Context, Ready};
 use crate::header::{Header, Payload};
 use crate::links::Lane;
 use crate::message::Message;
 use crate::schema::{Difference, Parts, SCHEMA_MAX, Schema, SchemaHash, SenderSchema, compare};
-use crate::codec_error::CodecError;
 use crate::topic::{TopicId, TopicKey};
 
 /// Maximum number of schemas of other members, and of requests for them.

@@ -129,18 +129,18 @@ impl SubscribeOptions {
 
     /// Accepts no requests. Callers learn that at once, and ask another member.
     #[must_use]
-    pub fn messages_only(self) -> Self {
+    pub(crate) fn messages_only(self) -> Self {
         Self { serves: false, ..self }
     }
 
     /// Delivers each [told](crate::Talk::tell) message as a request whose response is dropped, unless another inbox
     /// subscribes to it. For an inbox whose program reads only requests. Published messages stay messages.
     #[must_use]
-    pub fn tells_as_requests(self) -> Self {
+    pub(crate) fn tells_as_requests(self) -> Self {
         Self { jobs: self.jobs.max(Jobs::Told), ..self }
     }
 
-    /// Like [`tells_as_requests`](Self::tells_as_requests), but also for [published](crate::Talk::publish) messages. A
+    /// Runs the handler of a service for [published](crate::Talk::publish) messages, too, and drops its response. A
     /// handler must not publish on its own topic then, because it would run again.
     #[must_use]
     pub fn messages_as_requests(self) -> Self {

@@ -6,7 +6,8 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use swim_codec::{FrameWriter, LinkMessages};
-use swim_core::{Addr, BrokenLink, Epoch, MemberId, Node, State, StreamId};
+use swim_core::internal::{BrokenLink, NodeInternals};
+use swim_core::{Addr, Epoch, MemberId, Node, State, StreamId};
 
 /// The node below the links. See the methods of [`Node`].
 pub(crate) trait Transport {
@@ -27,7 +28,7 @@ pub(crate) trait Transport {
     fn local_addr(&self) -> Addr;
 }
 
-/// The framing of one link. See the methods of [`swim_core::Link`].
+/// The framing of one link. See the methods of [`swim_core::internal::Link`].
 pub(crate) trait Wire {
     fn stream(&self) -> StreamId;
     fn id(&self) -> u64;
@@ -39,15 +40,15 @@ pub(crate) trait Wire {
 }
 
 impl Transport for Node {
-    type Wire = swim_core::Link;
+    type Wire = swim_core::internal::Link;
 
     fn dial_link(&mut self, peer: MemberId) -> Option<(Self::Wire, Addr)> {
-        Self::dial_link(self, peer)
+        NodeInternals::dial_link(self, peer)
     }
 
     #[inline]
     fn link_frame<'a>(&'a mut self, wire: &mut Self::Wire, buf: &'a mut Vec<u8>) -> Option<FrameWriter<'a>> {
-        Self::link_frame(self, wire, buf)
+        NodeInternals::link_frame(self, wire, buf)
     }
 
     #[inline]
@@ -56,11 +57,11 @@ impl Transport for Node {
         wire: &'a mut Self::Wire,
         input: &mut &'b mut [u8],
     ) -> Result<Option<LinkMessages<'a>>, BrokenLink> {
-        Self::read_link(self, wire, input)
+        NodeInternals::read_link(self, wire, input)
     }
 
     fn random(&mut self) -> u64 {
-        Self::random(self)
+        NodeInternals::random(self)
     }
 
     fn round_trip(&self, member: MemberId) -> Option<Duration> {
@@ -84,7 +85,7 @@ impl Transport for Node {
     }
 }
 
-impl Wire for swim_core::Link {
+impl Wire for swim_core::internal::Link {
     fn stream(&self) -> StreamId {
         Self::stream(self)
     }

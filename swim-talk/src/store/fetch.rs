@@ -11,6 +11,7 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use bytes::Bytes;
+use swim_core::internal::NodeInternals as _;
 use swim_core::{Epoch, Instant, MemberId};
 
 use crate::calls::{CallEvent, CallOptions};

@@ -12,6 +12,7 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use core::time::Duration;
 
+use swim_core::internal::NodeInternals as _;
 use swim_core::{Epoch, Instant, Member, MemberId};
 
 use crate::calls::CallEvent;

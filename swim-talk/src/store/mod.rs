@@ -20,6 +20,7 @@ use core::mem;
 use core::time::Duration;
 
 use bytes::Bytes;
+use swim_core::internal::NodeInternals as _;
 use swim_core::{Epoch, Instant, MemberId, Name, RegisterError, State};
 
 use crate::calls::Calls;

@@ -11,6 +11,7 @@ use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
+use swim_core::internal::NodeInternals as _;
 use swim_core::{Instant, MemberId};
 
 use crate::context::Context;

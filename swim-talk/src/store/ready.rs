@@ -5,6 +5,7 @@ use alloc::vec::Vec;
 use core::mem;
 use core::time::Duration;
 
+use swim_core::internal::NodeInternals as _;
 use swim_core::{Instant, JoinStatus, MemberId};
 
 use crate::context::{Context, Ready};

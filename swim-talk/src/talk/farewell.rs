@@ -6,6 +6,7 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 use swim_core::MemberId;
+use swim_core::internal::NodeInternals as _;
 
 use super::Talk;
 use super::overtaking::Route;

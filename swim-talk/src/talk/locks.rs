@@ -127,9 +127,8 @@ impl Talk {
     }
 
     /// Returns whether this member has a claim.
-    #[doc(hidden)]
     #[must_use]
-    pub fn has_claims(&self) -> bool {
+    pub(crate) fn has_claims(&self) -> bool {
         self.locks.as_ref().is_some_and(|locks| locks.has_claims())
     }
 

@@ -4,9 +4,11 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use core::time::Duration;
 
+use swim_core::internal::AcceptedLink;
+use swim_core::internal::NodeInternals as _;
 use swim_core::{
-    AcceptedLink, Addr, Ban, BanOutcome, ConfigError, Event, Instant, Machine, MemberId, Membership,
-    MetricKind, Metrics, Node, RegisterError, SeedList, SetRegisters, StreamId, StreamInput, Transmit,
+    Addr, Ban, BanOutcome, ConfigError, Event, Instant, Machine, MemberId, Membership, MetricKind, Metrics,
+    Node, RegisterError, SeedList, SetRegisters, StreamId, StreamInput, Transmit,
 };
 
 use super::Talk;

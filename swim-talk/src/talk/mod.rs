@@ -6,6 +6,7 @@ use alloc::vec::Vec;
 use core::fmt;
 
 use bytes::Bytes;
+use swim_core::internal::NodeInternals as _;
 use swim_core::{
     Addr, Ban, BanOutcome, Config, ConfigError, Instant, JoinStatus, Keyring, MemberId, Name, Node,
     RegisterError, SeedList, StreamId,
@@ -13,6 +14,7 @@ use swim_core::{
 
 use crate::broadcast::Broadcasts;
 use crate::calls::{CallEvent, CallOptions, Calls};
+use crate::codec_error::CodecError;
 use crate::config::TalkConfig;
 use crate::context::{Context, Discard, Ready};
 use crate::dest::{Dest, SendError};
@@ -28,8 +30,7 @@ use crate::store::{
     Store, StoreChange, StoreConfig, StoreError, StoreStatus, StoreUsage, StoreView, StoreWrite, StoresWait,
 };
 use crate::subscriptions::Subscriptions;
-use crate::codec_error::CodecError;
-use crate::topic::{TopicId};
+use crate::topic::TopicId;
 
 // Rustdoc lists the methods of `Talk` in the order of these modules, so the common ones come first.
 mod membership;
@@ -123,10 +124,6 @@ budgets!(Talk {
     ],
     stays: [losses, own_broadcasts, leaving, members_version, heard_deaths]
 });
-
-// As in earlier releases. Only the conditions of the program lack these traits, and it merely calls those.
-impl core::panic::UnwindSafe for Talk {}
-impl core::panic::RefUnwindSafe for Talk {}
 
 /// # Closing and cancelling
 ///
@@ -248,8 +245,7 @@ impl Talk {
     /// # Errors
     ///
     /// See [`poll_stores`](Self::poll_stores).
-    #[doc(hidden)]
-    pub fn wait_for_stores(&mut self) -> Result<Option<u64>, StoreError> {
+    pub(crate) fn wait_for_stores(&mut self) -> Result<Option<u64>, StoreError> {
         self.poll_stores(&mut StoresWait::default())
     }
 
@@ -345,7 +341,7 @@ impl Talk {
 /// the [typed methods](#typed-messages).
 impl Talk {
     /// Sends a message without a response, and returns the number of receivers, which may be 0. Each receives it at
-    /// most once, and in order. A member that only serves the topic [runs its handler](SubscribeOptions::tells_as_requests).
+    /// most once, and in order. A member that only serves the topic runs its handler.
     ///
     /// Members learn of a new subscription within some round trips. While this member [is joining](Self::is_joining), the
     /// message waits for the join. If it is for many members, the result is 0 then, because none is known yet. A
@@ -370,7 +366,7 @@ impl Talk {
     /// # Errors
     ///
     /// See [`tell`](Self::tell).
-    pub fn tell_named(
+    pub(crate) fn tell_named(
         &mut self,
         now: Instant,
         to: Dest<'_>,
@@ -381,7 +377,7 @@ impl Talk {
         self.send(now, to, &topic, name, Intent::Tell, body)
     }
 
-    /// Sends a message to all subscribers like [`tell_named`](Self::tell_named). It runs no handler, unless a service
+    /// Sends a message to all subscribers like [`tell`](Self::tell). It runs no handler, unless a service
     /// [asks for that](SubscribeOptions::messages_as_requests). `name` may be empty.
     /// [`publish_value`](Self::publish_value) takes a value, and compares its type.
     ///
@@ -491,7 +487,7 @@ impl Talk {
     /// # Errors
     ///
     /// See [`broadcast`](Self::broadcast).
-    pub fn broadcast_named(
+    pub(crate) fn broadcast_named(
         &mut self,
         now: Instant,
         topic: TopicId,
@@ -553,8 +549,7 @@ impl Talk {
 
     /// Moves the next items of an inbox to `deliveries`: no more after 64 of them, or after 64 KiB. A program that needs more
     /// than a second for them calls [`confirm_reading`](Self::confirm_reading) once a second.
-    #[doc(hidden)]
-    pub fn take_deliveries(&mut self, now: Instant, inbox: InboxId, deliveries: &mut Deliveries) {
+    pub(crate) fn take_deliveries(&mut self, now: Instant, inbox: InboxId, deliveries: &mut Deliveries) {
         self.begin(now);
         let batch = self.cx.inboxes.get_mut(inbox.0).map_or(1, |inbox| inbox.batch());
         let (before, mut count, mut bytes) = (deliveries.items.len(), 0, 0);
@@ -580,8 +575,7 @@ impl Talk {
     }
 
     /// Tells senders that wait for an inbox that its program still reads. They skip an inbox that is not read for 10 s.
-    #[doc(hidden)]
-    pub fn confirm_reading(&mut self, now: Instant, inbox: InboxId) {
+    pub(crate) fn confirm_reading(&mut self, now: Instant, inbox: InboxId) {
         self.begin(now);
         self.cx.report_due_reads(inbox.0);
         self.process_loopback(now);
@@ -768,8 +762,7 @@ impl Talk {
     }
 
     /// Returns the members to which messages may currently take a relay. For the laws of the simulator.
-    #[doc(hidden)]
-    pub fn relayed_members(&self) -> impl Iterator<Item = MemberId> {
+    pub(crate) fn relayed_members(&self) -> impl Iterator<Item = MemberId> {
         self.cx.relayed_members()
     }
 
@@ -784,8 +777,7 @@ impl Talk {
     }
 
     /// Adds the name of one of an inbox's topics, for those warnings. Without any, they have the ids.
-    #[doc(hidden)]
-    pub fn name_inbox(&mut self, inbox: InboxId, name: &str) {
+    pub(crate) fn name_inbox(&mut self, inbox: InboxId, name: &str) {
         if let Some(inbox) = self.cx.inboxes.get_mut(inbox.0)
             && !name.is_empty()
             && !inbox.names.iter().any(|known| known == name)
@@ -796,15 +788,13 @@ impl Talk {
 
     /// Counts and logs a message that the program has taken from an inbox, and cannot decode. For a request, an
     /// [answer](Self::answer) with a [`CodecError`](crate::CallErrorKind::CodecError) does that.
-    #[doc(hidden)]
-    pub fn report_unreadable(&mut self, inbox: InboxId, from: MemberId, why: &CodecError) {
+    pub(crate) fn report_unreadable(&mut self, inbox: InboxId, from: MemberId, why: &CodecError) {
         self.cx.discard(Discard::Unreadable(inbox.0), from, 1, why);
     }
 
     /// Returns whether a stream is used for messages, and not by the node.
-    #[doc(hidden)]
     #[must_use]
-    pub fn carries_messages(&self, stream: StreamId) -> bool {
+    pub(crate) fn carries_messages(&self, stream: StreamId) -> bool {
         self.cx.links.owns(stream)
     }
 }

@@ -174,7 +174,7 @@ impl Talk {
         now: Instant,
         service: &TypedService<Q, A, F>,
     ) -> Option<(Q, TypedRequest<A, F>)> {
-        self.read_only_requests(service);
+        self.read_only_requests(service.id);
         loop {
             match service.decode(self.next_delivery(now, service.id)?) {
                 Some((Ok(value), request)) => return Some((value, request)),
@@ -188,16 +188,14 @@ impl Talk {
 
     /// Lets a service ignore the messages that run no handler when they arrive. For drivers that read it with
     /// [`next_delivery`](Self::next_delivery), and skip those.
-    #[doc(hidden)]
-    pub fn read_only_requests<Q, A, F>(&mut self, service: &TypedService<Q, A, F>) {
-        if let Some(inbox) = self.cx.inboxes.get_mut(service.id.0) {
+    pub(crate) fn read_only_requests(&mut self, service: InboxId) {
+        if let Some(inbox) = self.cx.inboxes.get_mut(service.0) {
             inbox.read_only_requests();
         }
     }
 
     /// Returns whether requests or one-way messages wait for a handler of this inbox. For drivers that close a replaced service.
-    #[doc(hidden)]
-    pub fn has_backlog(&mut self, inbox: InboxId) -> bool {
+    pub(crate) fn has_backlog(&mut self, inbox: InboxId) -> bool {
         self.responder.has_backlog(&mut self.cx, inbox)
     }
 

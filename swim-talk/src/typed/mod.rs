@@ -11,9 +11,9 @@ use swim_core::MemberId;
 
 use crate::call_error::{CallError, CallErrorKind};
 use crate::calls::CallEvent;
+use crate::codec_error::CodecError;
 use crate::message::{CallId, Delivery, InboxId, Message, Request, RequestId};
 use crate::schema::{Schema, SenderSchema};
-use crate::codec_error::CodecError;
 use crate::topic::{DefaultFormat, Format, Topic, TopicId};
 
 mod schemas;

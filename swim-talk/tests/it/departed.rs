@@ -3,6 +3,7 @@
 use sim::scenario::Scenario;
 use sim::{Cluster, NodeId};
 use swim_core::Instant;
+use swim_talk::internal::TalkInternals as _;
 use swim_talk::{Bytes, Dest, StoreConfig, StoreStatus, StoreWrite, TopicId};
 
 use crate::app::{App, Apps as _, Members, Runs, addr, cluster, id, member, ms, run};

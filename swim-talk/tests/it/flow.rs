@@ -7,9 +7,9 @@ use std::time::Duration;
 use sim::fault::{Firewall, Paths};
 use sim::{Cluster, Kernel, Link, NodeId, Rng, Seed, StreamFaults};
 use swim_core::Instant;
-use swim_talk::{
-    Bytes, Deliveries, Delivery, Dest, Loss, SendError, SubscribeOptions, TalkConfig, TopicId, WhenFull,
-};
+use swim_talk::internal::Deliveries;
+use swim_talk::internal::TalkInternals as _;
+use swim_talk::{Bytes, Delivery, Dest, Loss, SendError, SubscribeOptions, TalkConfig, TopicId, WhenFull};
 
 use crate::app::{App, Apps as _, Members, NEWS, addr, cluster, cluster_of, forwarding, id, ms, run};
 

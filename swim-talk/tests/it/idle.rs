@@ -4,6 +4,7 @@ use std::cell::RefCell;
 use std::rc::Rc;
 
 use sim::{Call, Cluster, NodeId, Step};
+use swim_core::internal::NodeInternals as _;
 use swim_core::{Instant, Machine, Node, Transmit};
 use swim_talk::{Talk, TalkConfig};
 

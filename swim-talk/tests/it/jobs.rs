@@ -4,6 +4,8 @@ use std::time::Duration;
 
 use sim::{Cluster, Kernel, Link, NodeId};
 use swim_core::Instant;
+use swim_talk::internal::SubscribeInternals as _;
+use swim_talk::internal::TalkInternals as _;
 use swim_talk::{Bytes, CallErrorKind, CallEvent, CallId, CallOptions, Dest, SubscribeOptions, TopicId};
 
 use crate::app::{App, Apps as _, ECHO, Runs, cluster, for_each_seed, id, ms, run};

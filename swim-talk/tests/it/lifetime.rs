@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use sim::{Cluster, Kernel, NodeId};
 use swim_core::{Instant, Machine as _, Member, Membership as _};
+use swim_talk::internal::SubscribeInternals as _;
+use swim_talk::internal::TalkInternals as _;
 use swim_talk::{
     Bytes, CallErrorKind, CallEvent, CallOptions, Delivery, Dest, FlushError, Loss, OwnedDest, SendError,
     StoreConfig, StoreError, StoreStatus, StoreWrite, StoresWait, SubscribeOptions, Talk, TalkConfig,

@@ -1,5 +1,6 @@
 //! Long messages, and the names of topics.
 
+use swim_talk::internal::TalkInternals as _;
 use swim_talk::{Bytes, Delivery, Dest, Loss, SendError, SubscribeOptions, TalkConfig, TopicId};
 
 use crate::app::{App, Apps as _, NEWS, cluster_of, forwarding, id, ms, run, run_until_whole};

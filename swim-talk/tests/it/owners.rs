@@ -2,6 +2,7 @@
 
 use sim::{Cluster, NodeId, Rng, Seed};
 use swim_core::{Instant, MemberId};
+use swim_talk::internal::SubscribeInternals as _;
 use swim_talk::{CallError, CallErrorKind, CallEvent, CallId, CallOptions, Dest, SubscribeOptions, TopicId};
 
 use crate::app::{App, Apps as _, ECHO, NEWS, cluster, id, ms, run};

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use sim::{Cluster, NodeId, Rng};
+use swim_talk::internal::SubscribeInternals as _;
 use swim_talk::{
     Bytes, CallEvent, CallOptions, Delivery, Dest, Loss, StoreConfig, StoreWrite, SubscribeOptions, TopicId,
 };

@@ -5,6 +5,7 @@ use std::time::Duration;
 use sim::fault::{Firewall, Paths};
 use sim::{Cluster, NodeId};
 use swim_core::{ClusterId, Config, Epoch, Instant, Local, Member, Name, Node};
+use swim_talk::internal::SubscribeInternals as _;
 use swim_talk::{
     Bytes, Delivery, Dest, InboxId, Loss, Raw, SendError, SubscribeOptions, Talk, TalkConfig, Topic, TopicId,
     WhenFull,

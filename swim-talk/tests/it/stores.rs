@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use sim::{Cluster, Kernel, Link, NodeId, Rng, Seed};
 use swim_core::{MemberId, RegisterError};
+use swim_talk::internal::TalkInternals as _;
 use swim_talk::{
     Bytes, CallOptions, Delivery, Dest, RawResponse, StoreChange, StoreConfig, StoreError, StoreStatus,
     StoreWrite, SubscribeOptions, TalkConfig, TopicId, WatchId,

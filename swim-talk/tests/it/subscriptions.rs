@@ -1,6 +1,7 @@
 //! What senders know of the topics of other members.
 
 use sim::{Cluster, NodeId};
+use swim_talk::internal::SubscribeInternals as _;
 use swim_talk::{Delivery, Dest, SubscribeOptions, TopicId};
 
 use crate::app::{App, Apps as _, cluster, id, ms, run};

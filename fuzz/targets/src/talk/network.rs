@@ -5,7 +5,9 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use swim_codec::{FrameWriter, LinkOpen};
-use swim_core::{Config, Epoch, Event, Instant, Link, Local, Machine, Node, StreamId, StreamInput, Transmit};
+use swim_core::internal::Link;
+use swim_core::internal::NodeInternals as _;
+use swim_core::{Config, Epoch, Event, Instant, Local, Machine, Node, StreamId, StreamInput, Transmit};
 use swim_talk::{Talk, TalkConfig};
 
 use super::payload;

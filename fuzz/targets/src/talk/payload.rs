@@ -1,6 +1,7 @@
 //! The messages of forgers. They are any bytes, or have the layout of `docs/wire.md` with any values: a search alone
 //! would hardly guess the ids of topics and members.
 
+use swim_core::internal::NodeInternals as _;
 use swim_talk::TopicId;
 
 use super::Input;

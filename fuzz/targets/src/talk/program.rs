@@ -5,9 +5,11 @@ use std::sync::LazyLock;
 use std::time::Duration;
 
 use swim_core::MemberId;
+use swim_talk::internal::Deliveries;
+use swim_talk::internal::TalkInternals as _;
 use swim_talk::{
-    Bytes, CallError, CallEvent, CallId, CallOptions, Deliveries, Delivery, Dest, InboxId, RawResponse,
-    RequestId, Schema, StoreConfig, StoreWrite, SubscribeOptions, Talk, TopicId, WatchId, WhenFull,
+    Bytes, CallError, CallEvent, CallId, CallOptions, Delivery, Dest, InboxId, RawResponse, RequestId,
+    Schema, StoreConfig, StoreWrite, SubscribeOptions, Talk, TopicId, WatchId, WhenFull,
 };
 
 use super::Input;

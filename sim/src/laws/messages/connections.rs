@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use swim_core::{Addr, Instant, StreamId, Transmit};
+use swim_talk::internal::TalkInternals as _;
 
 use super::{Exemption, FaultLog, Scope};
 use crate::{Arrival, Call, NodeId, Program, Step};

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use swim_core::internal::NodeInternals as _;
 use swim_talk::StoreConfig;
 
 use super::command::Repetition;

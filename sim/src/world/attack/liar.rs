@@ -7,6 +7,7 @@ use swim_codec::{
     Claim, Coordinate, Destination, Digest, Echo, Fingerprint, Message, Nonce, PingReq, Register, Sequence,
     Status, Sync,
 };
+use swim_core::internal::NodeInternals as _;
 use swim_core::{Epoch, Incarnation, Keyring, Local, Node, REGISTERS_MAX};
 
 use super::{Attacker, Forger, claim, want_all};

@@ -12,8 +12,10 @@ use swim_codec::{
     Certificate, Challenge, Claim, Echo, Fingerprint, FrameWriter, HEADER_LEN, Header, LinkOpen, Message,
     Nonce, Ping, Proof, Proofs, Register, Sequence, Status,
 };
+use swim_core::internal::Link;
+use swim_core::internal::NodeInternals as _;
 use swim_core::{
-    Addr, Epoch, Incarnation, Instant, Keyring, Link, Local, Machine, MemberId, Name, Node, Peer, StreamId,
+    Addr, Epoch, Incarnation, Instant, Keyring, Local, Machine, MemberId, Name, Node, Peer, StreamId,
     StreamInput, Transmit,
 };
 

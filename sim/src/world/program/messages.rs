@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use swim_core::{Instant, JoinStatus, Member, State};
+use swim_talk::internal::SubscribeInternals as _;
 use swim_talk::{Bytes, Delivery, Dest, InboxId, Message, SendError, SubscribeOptions, WhenFull};
 
 use super::lifetime::EarlyMessage;

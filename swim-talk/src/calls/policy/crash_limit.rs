@@ -22,6 +22,7 @@ use alloc::string::{String, ToString as _};
 use alloc::vec::Vec;
 use core::time::Duration;
 
+use swim_core::internal::NodeInternals as _;
 use swim_core::{Epoch, MemberId, State};
 
 use crate::call_error::{CallError, CallErrorKind};

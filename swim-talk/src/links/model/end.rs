@@ -7,7 +7,8 @@ use core::net::SocketAddr;
 use core::time::Duration;
 
 use swim_codec::{FrameWriter, Header, LinkMessage, LinkMessages, LinkOpen, STREAM_PREFIX_LEN, Sequence};
-use swim_core::{Addr, BrokenLink, ClusterId, Epoch, Instant, Keyring, MemberId, State, StreamId};
+use swim_core::internal::BrokenLink;
+use swim_core::{Addr, ClusterId, Epoch, Instant, Keyring, MemberId, State, StreamId};
 
 use crate::config::TalkConfig;
 use crate::header::Payload;

@@ -3,6 +3,7 @@
 use alloc::vec::Vec;
 use core::time::Duration;
 
+use swim_core::internal::NodeInternals as _;
 use swim_core::{Contact, Instant, JoinError, JoinStatus, MemberId, State};
 
 use super::losses::{Lost, is_excused};

@@ -7,6 +7,7 @@
 
 use super::losses::RECENT;
 use crate::context::{Context, Moment};
+use swim_core::internal::NodeInternals as _;
 
 /// The last broadcasts of this member.
 #[derive(Default)]

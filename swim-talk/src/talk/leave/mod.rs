@@ -183,9 +183,8 @@ impl Talk {
     }
 
     /// Returns whether this member leaves, and still waits for requests, messages or the release of a lock. For drivers.
-    #[doc(hidden)]
     #[must_use]
-    pub fn is_draining(&self) -> bool {
+    pub(crate) fn is_draining(&self) -> bool {
         self.leaving.as_ref().is_some_and(|leaving| leaving.leave.end().is_none())
     }
 

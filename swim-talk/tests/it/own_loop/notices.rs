@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::iter::from_fn;
 
 use swim_core::{Instant, Machine as _, Name};
+use swim_talk::internal::TalkInternals as _;
 use swim_talk::{
     Bytes, CallOptions, Dest, LockError, LockSettings, Notice, Raw, RawResponse, SendError, StoreConfig,
     StoreWrite, SubscribeOptions, Topic, VoterRecord, WhenFull,

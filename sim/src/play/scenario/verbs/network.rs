@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use swim_codec::Message;
+use swim_core::internal::NodeInternals as _;
 use swim_core::{Instant, StreamId, ZONE};
 
 use super::super::command::{Act, Command};

@@ -1,0 +1,39 @@
+//! What only the other crates of swim need. It can change in any release.
+
+use bytes::Bytes;
+use swim_core::internal::share_methods;
+use swim_core::{Instant, MemberId, StreamId};
+
+use crate::codec_error::CodecError;
+use crate::dest::{Dest, SendError};
+use crate::inbox::SubscribeOptions;
+pub use crate::message::Deliveries;
+use crate::message::{InboxId, Stamp};
+use crate::store::StoreError;
+use crate::talk::Talk;
+use crate::topic::TopicId;
+
+share_methods! {
+    trait TalkInternals for Talk {
+        fn is_draining(self: &Self) -> bool;
+        fn has_claims(self: &Self) -> bool;
+        fn wait_for_stores(self: &mut Self) -> Result<Option<u64>, StoreError>;
+        fn tell_named(self: &mut Self, now: Instant, to: Dest<'_>, topic: TopicId, name: &str, body: Bytes) -> Result<usize, SendError>;
+        fn broadcast_named(self: &mut Self, now: Instant, topic: TopicId, name: &str, body: Bytes) -> Result<Stamp, SendError>;
+        fn take_deliveries(self: &mut Self, now: Instant, inbox: InboxId, deliveries: &mut Deliveries);
+        fn confirm_reading(self: &mut Self, now: Instant, inbox: InboxId);
+        fn relayed_members(self: &Self) -> impl Iterator<Item = MemberId>;
+        fn name_inbox(self: &mut Self, inbox: InboxId, name: &str);
+        fn report_unreadable(self: &mut Self, inbox: InboxId, from: MemberId, why: &CodecError);
+        fn carries_messages(self: &Self, stream: StreamId) -> bool;
+        fn read_only_requests(self: &mut Self, service: InboxId);
+        fn has_backlog(self: &mut Self, inbox: InboxId) -> bool;
+    }
+}
+
+share_methods! {
+    trait SubscribeInternals for SubscribeOptions {
+        fn messages_only(self: Self) -> Self;
+        fn tells_as_requests(self: Self) -> Self;
+    }
+}
