@@ -109,46 +109,11 @@ pub use sim::{
     Broken, Checker, Flush, Kernel, Link, Machines, Network, NodeId, Rng, Seed, Step, TraceHash, Verdict,
     Violation,
 };
-// Hidden, because few applications need them. Releases have exported these names, so they stay; the list does not grow.
-pub use swim_core::{
-    Addr, Config, DropReason, Entry, Event, Fact, Instant, JoinFailure, Name, Node, Peer, Roster, State,
-    Stats,
-};
-#[doc(hidden)]
-pub use swim_core::{
-    Ban, BanOutcome, Bound, CHANNEL_NAME_MAX, CHANNELS_MAX, Channel, Checked, ClusterId, ConfigError,
-    Contact, Coordinate, Document, Epoch, Histogram, IDENTITY, Identity, Incarnation, InvalidDocument,
-    InvalidKey, InvalidName, JoinError, JoinStatus, Key, KeyFingerprint, KeyId, Keyring, KeyringError, Load,
-    Local, Lost, Machine, Member, MemberId, Members, Membership, MetricKind, Metrics, MissingMember, Mode,
-    Operator, OperatorKey, Origin, PLAIN_MAX, REGISTER_BYTES_MAX, REGISTERS_MAX, Record, RegisterError,
-    RestoreError, SeedList, SetRegisters, Snapshot, SnapshotError, SnapshotWriter, StreamId, StreamInput,
-    Suite, Transmit, ZONE, ZONE_MAX, is_reserved, read_zone,
-};
-#[cfg(buggify)]
-#[doc(hidden)]
-pub use swim_core::{SWITCHES, fired};
-pub use swim_driver::{Elapsed, Error, Events, Handle, Task, Value, Watch};
+pub use swim_driver::exports::{asynchronous::*, root::*};
+#[doc(inline)]
+pub use swim_driver::exports::{error, machine, status, stream};
 
 /// Messages between members, as in the other adapters.
 pub mod talk {
-    pub use swim_driver::talk::{
-        Call, Incoming, Lease, LockConfig, Locks, MemberStore, OwnStore, Received, Requests, Response,
-        ResponseSender, Responses, StoreChanges, Subscription, TypedCallEvent, TypedDelivery,
-    };
-    pub use swim_talk::{
-        Bytes, CallError, CallErrorKind, CallOptions, Dest, Format, LockError, Postcard, Raw, Request,
-        StoreChange, StoreConfig, StoreError, SubscribeOptions, Talk, TalkConfig, Topic, WhenFull,
-    };
-    // Hidden, because few applications need them. Releases have exported these names, so they stay; the lists do not grow.
-    #[doc(hidden)]
-    pub use swim_driver::talk::options;
-    #[doc(hidden)]
-    pub use swim_talk::{
-        CallEvent, CallId, ClaimId, ClaimState, CodecError, Delivery, FlushError, FlushId, FormatName,
-        InboxId, InvalidTrace, InvalidVoterFile, Load, LockInfo, LockSettings, LockStatus, Loss, Matching,
-        Message, Notice, OwnedDest, RawResponse, RequestId, ResponseError, Schema, SendError, SenderSchema,
-        ShardKey, Stamp, StoreStatus, StoreUsage, StoreView, StoreWrite, StoresWait, TalkConfigError,
-        TalkStats, TopicId, TraceContext, TypedCall, TypedInbox, TypedRequest, TypedService, Unconfirmed,
-        VoterRecord, VoterState, WatchId, is_reserved,
-    };
+    pub use swim_driver::exports::{asynchronous_talk::*, talk::*};
 }

@@ -52,7 +52,7 @@ pub use swim_driver::server::{
     Sender, Server, Stats, Unnamed,
 };
 
-use crate::BindError;
+use crate::error::BindError;
 use crate::runtime::Smol;
 
 /// A socket that receives only from one server.

@@ -59,7 +59,7 @@ pub use swim_driver::server::{
     Sender, Stats, Unnamed,
 };
 
-use crate::BindError;
+use crate::error::BindError;
 use crate::wait::{SocketWaiter, block_on, block_on_timeout, wait_for_sockets};
 
 /// Serves at `addr` with the default [`Options`].

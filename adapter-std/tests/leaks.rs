@@ -12,7 +12,8 @@ use std::net::{TcpListener, TcpStream, UdpSocket};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use adapter_std::{Handle, Sockets};
+use adapter_std::Handle;
+use adapter_std::machine::Sockets;
 use common::{Running, Seen, Toy, addr, eventually, ip, localhost, next, toy};
 use socket2::{Domain, Socket, Type};
 use swim_core::{Addr, StreamId};
@@ -146,7 +147,7 @@ impl Busy {
     fn new() -> Self {
         // One test binds this port again.
         let sockets = Sockets::bind(ports::free_addr()).unwrap();
-        let (handle, mut events): Running = adapter_std::spawn(Toy::default(), sockets).unwrap();
+        let (handle, mut events): Running = adapter_std::machine::spawn(Toy::default(), sockets).unwrap();
         let silent = TcpStream::connect(ip(&handle)).unwrap();
         assert_eq!(next(&mut events), Seen::Accepted(StreamId::Accepted(1)));
 

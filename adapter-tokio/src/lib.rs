@@ -27,43 +27,19 @@
 //! All members share one key. Create it with `swim keygen --suite aes-256-gcm cluster.key`. The first member needs no
 //! `join`. A member leaves the cluster when its last [`Handle`] is dropped.
 //!
-//! The next example runs two members in one process, and one reads a register of the other:
-//!
-//! ```
-//! use adapter_tokio::{Key, member};
-//!
-//! # fn main() -> Result<(), adapter_tokio::Error> {
-//! # tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
-//! let key = Key::from_bytes([7; 32]);
-//! let (alice, _) = member("docs", "alice", key.clone()).bind("127.0.0.1:0").spawn()?;
-//! let (bob, mut events) = member("docs", "bob", key)
-//!     .bind("127.0.0.1:0").join(alice.local_addr()).spawn()?;
-//! alice.set("role", "primary")?;
-//! while bob.get("alice", "role").is_none() {
-//!     events.next().await;
-//! }
-//! for member in bob.members() {
-//!     let registers = bob.registers(member.name.as_str());
-//!     println!("{} at {}: {registers:?}", member.name, member.addr);
-//! }
-//! # Ok(())
-//! # })
-//! # }
-//! ```
-//!
 //! # Overview
 //!
 //! | task | start with |
 //! |---|---|
 //! | start a member | [`member`], [`Builder`], [`Key`], [`Error`] |
 //! | list members, set and read registers, leave | [`Handle`], [`Peer`], [`Value`] |
-//! | react to membership changes | [`Events`], [`Event`], [`Fact`], [`Watch`], [`Roster`] |
+//! | react to membership changes | [`Events`], [`Event`], [`Fact`], [`Handle::watch`], [`Roster`] |
 //! | call, publish, share key-values, elect a leader | [`talk`], and the methods of [`Handle<Talk>`](Handle#publish-and-subscribe) |
-//! | check the connection to the cluster | [`Handle::joined`], [`JoinError`], [`Contact`] |
+//! | check the connection to the cluster | [`Handle::joined`], [`Contact`] |
 //! | authenticate and ban members | [`Identity`], [`Ban`] |
-//! | monitor a member | [`Handle::metrics`], [`Stats`], [`IoStats`] |
+//! | monitor a member | [`Handle::metrics`], [`status`] |
 //! | share a port with the application | [`Transport`] |
-//! | run a custom state machine | [`spawn`], [`Machine`], [`Node`], [`Sockets`], [`Options`] |
+//! | run a custom state machine | [`machine`] |
 //!
 //! The manual is in the `docs/` directory of the repository. It has a tutorial, a guide with a complete application for
 //! each task, and the reference of all guarantees and limits.
@@ -86,7 +62,7 @@
 //! | `server` | on | the `server` module: a request server on Unix or UDP datagrams, independent of the cluster |
 //! | `ring` | off | faster encryption, with the `ring` crate; needs a C compiler |
 //! | `json` | off | topics encoded as JSON, for applications in other languages |
-//! | `serde` | off | `Serialize` and `Deserialize` for [`Config`], [`Name`] and [`MemberId`]; `Serialize` for [`Event`], [`Peer`] and [`Entry`] |
+//! | `serde` | off | `Serialize` and `Deserialize` for [`Config`], [`Name`] and [`MemberId`]; `Serialize` for [`Event`], [`Peer`] and [`Entry`](status::Entry) |
 //!
 //! New releases add fields to `Config`, so serialize it in a self-describing format, such as JSON or TOML.
 //!
@@ -98,47 +74,8 @@
 //!
 //! Deadlines use the operating system's clock. With paused time (`tokio::time::pause`, `start_paused`), a member
 //! busy-loops. Use the simulator for tests on virtual time.
-//!
-//! # Custom state machines
-//!
-//! Most applications do not need this. [`member`] builds and runs a [`Node`], the sans-IO state machine of the protocol.
-//! [`spawn`] runs a node that you built yourself, or any other [`Machine`]:
-//!
-//! ```
-//! use std::net::SocketAddr;
-//!
-//! use adapter_tokio::{ClusterId, Config, Fact, Instant, Keyring, Local, Name, Node};
-//! use adapter_tokio::{Sockets, epoch_now, seed, spawn};
-//!
-//! # fn main() -> Result<(), Box<dyn std::error::Error>> {
-//! # tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
-//! let sockets = Sockets::bind("127.0.0.1:0".parse::<SocketAddr>()?)?;
-//! let local = Local {
-//!     cluster: ClusterId::from_name("docs"),
-//!     name: Name::new("alice")?,
-//!     addr: sockets.local_addr().clone(),
-//!     epoch: epoch_now(),
-//! };
-//! let node = Node::new(Config::lan(), local, Keyring::plain(), seed()?, Instant::ZERO)?;
-//!
-//! let (handle, mut events) = spawn(node, sockets);
-//! handle.join(&["127.0.0.1:7946".parse::<SocketAddr>()?]);
-//! while let Some(event) = events.next().await {
-//!     if let Fact::HasJoined { .. } | Fact::JoinFailed { .. } = event.fact {
-//!         handle.leave().await; // This also ends the loop.
-//!     }
-//! }
-//! # Ok(())
-//! # })
-//! # }
-//! ```
-//!
-//! [`Handle::with`] calls the machine and sends its output immediately, on the calling thread. The `swim_driver` crate
-//! describes the loop that drives it.
-//!
-//! This crate also re-exports the items of `swim_core` that are not listed below. `swim_core::Key` is called
-//! [`SuiteKey`] here.
 
+pub mod machine;
 #[cfg_attr(not(feature = "server"), allow(unreachable_pub, reason = "only the type of a client needs it"))]
 mod runtime;
 #[cfg(feature = "server")]
@@ -146,29 +83,9 @@ pub mod server;
 #[cfg(feature = "talk")]
 pub mod talk;
 
-pub use swim_core::{
-    Addr, BanOutcome, ClusterId, Config, Contact, DropReason, Entry, Epoch, Event, Fact, Instant, JoinError,
-    JoinFailure, JoinStatus, Key as SuiteKey, Keyring, Local, Machine, Member, MemberId, Membership, Name,
-    Node, Peer, Roster, SetRegisters, State, Stats,
-};
-// Hidden, because few applications need them. Releases have exported these names, so they stay; the list does not grow.
-#[doc(hidden)]
-pub use swim_core::{
-    Bound, CHANNEL_NAME_MAX, CHANNELS_MAX, Channel, Checked, ConfigError, Coordinate, Document, Histogram,
-    IDENTITY, Incarnation, InvalidDocument, InvalidKey, InvalidName, KeyFingerprint, KeyId, KeyringError,
-    Load, Lost, Members, MetricKind, Metrics, MissingMember, Mode, Operator, OperatorKey, Origin, PLAIN_MAX,
-    REGISTER_BYTES_MAX, REGISTERS_MAX, Record, RegisterError, RestoreError, SeedList, Snapshot,
-    SnapshotError, SnapshotWriter, StreamId, StreamInput, Suite, Transmit, ZONE, ZONE_MAX, is_reserved,
-    read_zone,
-};
-#[cfg(buggify)]
-#[doc(hidden)]
-pub use swim_core::{SWITCHES, fired};
-pub use swim_driver::{
-    Ban, BindError, Change, Changes, ChannelState, DocumentFileError, Elapsed, Error, Events, Handle,
-    Identity, IdentityError, InvalidEndpoint, IoStats, Key, KeyFileError, Limits, Options, Sockets,
-    StateChanges, Task, Transport, UNIX_NAME_MAX, Value, Watch, WeakHandle, epoch_now, seed,
-};
+pub use swim_driver::exports::{asynchronous::*, root::*};
+#[doc(inline)]
+pub use swim_driver::exports::{error, status, stream};
 
 use std::io;
 
@@ -202,36 +119,6 @@ where
         drive::<Tokio, _>(driving);
     }
     Ok((handle, events))
-}
-
-/// Runs `machine` on `sockets` with the default [`Options`].
-///
-/// Its clock starts now, at [`Instant::ZERO`](swim_core::Instant::ZERO), so create the machine with that time.
-///
-/// # Panics
-///
-/// If it is called outside a Tokio runtime. The runtime must have IO and time enabled.
-#[must_use = "dropping the handle stops the machine"]
-pub fn spawn<M>(machine: M, sockets: Sockets) -> (Handle<M>, Events<M>)
-where
-    M: Machine<Event: Send> + Send + 'static,
-{
-    spawn_with(machine, sockets, Options::default())
-}
-
-/// Like [`spawn`], with other [`Options`].
-///
-/// # Panics
-///
-/// See [`spawn`].
-#[must_use = "dropping the handle stops the machine"]
-pub fn spawn_with<M>(machine: M, sockets: Sockets, options: Options<M>) -> (Handle<M>, Events<M>)
-where
-    M: Machine<Event: Send> + Send + 'static,
-{
-    let (handle, events, driving) = swim_driver::start(machine, sockets, options);
-    drive::<Tokio, _>(driving);
-    (handle, events)
 }
 
 /// Compiles the programs in the documents, and runs those that need no other host.

@@ -12,7 +12,7 @@ use tokio::task::yield_now;
 use tokio::time::{Sleep, sleep};
 
 #[cfg(windows)]
-use adapter_smol::Watched;
+use adapter_smol::machine::Watched;
 
 #[cfg(unix)]
 use self::unix::Watched;

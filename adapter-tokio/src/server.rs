@@ -52,7 +52,7 @@ pub use swim_driver::server::{
     Sender, Server, Stats, Unnamed,
 };
 
-use crate::BindError;
+use crate::error::BindError;
 use crate::runtime::Tokio;
 
 /// A socket that receives only from one server. Connect it within a runtime that has IO and time enabled.

@@ -35,33 +35,10 @@
 //! | share key-values | [`Handle::store`] |
 //! | take a lock, or elect a leader | [`Handle::locks`], [`Locks`], [`Lease`] |
 //!
-//! This module also re-exports the items of [`swim_talk`] that are not listed below.
-//!
 //! With `?`, every error of this module converts into [`Error`](crate::Error).
 
 use swim_core::Keyring;
-pub use swim_driver::talk::{
-    Call, Incoming, Lease, LockConfig, Locks, MemberStore, OwnStore, Received, Requests, Response,
-    ResponseSender, Responses, StoreChanges, Subscription, TypedCallEvent, TypedDelivery,
-};
-pub use swim_talk::{
-    Bytes, CallError, CallErrorKind, CallOptions, Dest, FlushError, Format, LockError, OwnedDest, Postcard,
-    Raw, Request, Schema, Stamp, StoreChange, StoreConfig, StoreError, StoreWrite, SubscribeOptions, Talk,
-    TalkConfig, Topic, WhenFull,
-};
-#[cfg(feature = "json")]
-pub use swim_talk::{Json, LossyJson};
-// Hidden, because few applications need them. Releases have exported these names, so they stay; the lists do not grow.
-#[doc(hidden)]
-pub use swim_driver::talk::options;
-#[doc(hidden)]
-pub use swim_talk::{
-    CallEvent, CallId, ClaimId, ClaimState, CodecError, Delivery, FlushId, FormatName, InboxId, InvalidTrace,
-    InvalidVoterFile, Load, LockInfo, LockSettings, LockStatus, Loss, Matching, Message, Notice, RawResponse,
-    RequestId, ResponseError, SendError, SenderSchema, ShardKey, StoreStatus, StoreUsage, StoreView,
-    StoresWait, TalkConfigError, TalkStats, TopicId, TraceContext, TypedCall, TypedInbox, TypedRequest,
-    TypedService, Unconfirmed, VoterRecord, VoterState, WatchId, is_reserved,
-};
+pub use swim_driver::exports::{asynchronous_talk::*, talk::*};
 
 use crate::{Events, Handle, run};
 

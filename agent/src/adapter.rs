@@ -5,7 +5,7 @@ use std::io;
 use std::thread;
 use std::time::Duration;
 
-use adapter_std::{Limits, Membership, Options, Sockets};
+use adapter_std::machine::{Limits, Membership, Options, Sockets};
 use clap::ValueEnum;
 use smol::Timer;
 use smol::future::{FutureExt, block_on};
@@ -71,12 +71,12 @@ impl Adapter {
     {
         let options = Options { limits: Limits::for_links(), ..Options::default() };
         match self {
-            Self::Std => adapter_std::spawn_for_tasks(member, sockets, options),
-            Self::Smol => Ok(adapter_smol::spawn_with(member, sockets, options)),
+            Self::Std => adapter_std::machine::spawn_for_tasks(member, sockets, options),
+            Self::Smol => Ok(adapter_smol::machine::spawn_with(member, sockets, options)),
             Self::Tokio => {
                 let runtime = tokio_runtime()?;
                 let _guard = runtime.enter();
-                Ok(adapter_tokio::spawn_with(member, sockets, options))
+                Ok(adapter_tokio::machine::spawn_with(member, sockets, options))
             }
         }
     }

@@ -6,12 +6,13 @@ use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener};
 use std::str::FromStr;
 
-use adapter_std::{InvalidEndpoint, UNIX_NAME_MAX};
+use adapter_std::error::InvalidEndpoint;
 use rustix::io::Errno;
 use smol::Async;
+use swim_driver::UNIX_NAME_MAX;
 use swim_driver::internal::{Selector, host_addresses, is_interface};
 
-pub(crate) use adapter_std::{Endpoint, HostPort as Host};
+pub(crate) use swim_driver::{Endpoint, HostPort as Host};
 
 /// Default port of members.
 pub(crate) const PORT: u16 = 7946;

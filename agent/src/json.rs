@@ -2,7 +2,7 @@
 
 use std::time::{Duration, SystemTime};
 
-use adapter_std::IoStats;
+use adapter_std::status::IoStats;
 use serde_json::{Map, Value, json};
 use swim_core::{Entry, Fact, JoinFailure, Name, Peer, Roster, State, Stats};
 

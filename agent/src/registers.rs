@@ -14,8 +14,8 @@ use std::time::{Duration, SystemTime};
 
 use adapter_std::epoch_now;
 use swim_core::{
-    ClusterId, Config, Entry, Fact, IDENTITY, Instant, Keyring, Local, Member, Membership, Name, Node,
-    REGISTER_BYTES_MAX, Record, RegisterError, SetRegisters, Snapshot, State, ZONE, read_zone,
+    ClusterId, Config, Fact, IDENTITY, Instant, Keyring, Local, Member, Membership, Name, Node,
+    REGISTER_BYTES_MAX, RegisterError, SetRegisters, State, ZONE, read_zone,
 };
 
 use crate::clock::today;

@@ -8,7 +8,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant as Clock};
 use std::{fs, thread};
 
-use adapter_std::{Events, Handle, Sockets, spawn};
+use adapter_std::machine::{Sockets, spawn};
+use adapter_std::{Events, Handle};
 use rustix::io::Errno;
 use socket2::{Domain, Socket, Type};
 use swim_codec::Suite;

@@ -5,7 +5,7 @@ use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
 use std::thread;
 use std::time::{Duration, Instant as Clock};
 
-use adapter_std::{Sockets, spawn};
+use adapter_std::machine::{Sockets, spawn};
 use rustix::time::{ClockId, clock_gettime};
 use swim_codec::{Keyring, Suite};
 use swim_core::{Instant, Machine as _, Node};

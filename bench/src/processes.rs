@@ -9,7 +9,8 @@ use std::sync::mpsc;
 use std::time::{Duration, Instant as Clock};
 use std::{env, fs, thread};
 
-use adapter_std::{Handle, Sockets, spawn};
+use adapter_std::Handle;
+use adapter_std::machine::{Sockets, spawn};
 use clap::ValueEnum;
 use swim_codec::{Keyring, Suite};
 use swim_core::{Instant, Machine, Node};

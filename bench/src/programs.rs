@@ -11,7 +11,7 @@ use std::sync::mpsc::{self, Receiver, Sender};
 use std::time::{Duration, Instant};
 use std::{env, thread};
 
-use adapter_std::Sockets;
+use adapter_std::machine::Sockets;
 use swim_core::{Fact, Key};
 
 use crate::foca::{FocaEvent, FocaPeer};
@@ -295,7 +295,7 @@ pub(crate) fn run_foca(addr: SocketAddr, seed: SocketAddr, size: u32) {
     random[..4].copy_from_slice(&address.to_be_bytes());
     let peer = FocaPeer::at(addr, size, random, swim_core::Instant::ZERO);
     let sockets = Sockets::bind(addr).expect("a free address");
-    let (cluster, events) = adapter_std::spawn(peer, sockets).expect("a thread");
+    let (cluster, events) = adapter_std::machine::spawn(peer, sockets).expect("a thread");
     println!("EventMemberJoin: {}", name_at(address));
     if addr != seed {
         cluster.with(|peer, now| peer.announce(now, seed));

@@ -32,8 +32,8 @@ struct Driver {
 #[allow(clippy::disallowed_methods, reason = "the driver owns the clock")]
 fn main() -> Result<(), Box<dyn Error>> {
     // Another member, on a thread.
-    let sockets = adapter_std::Sockets::bind(SocketAddr::from((Ipv4Addr::LOCALHOST, 0)))?;
-    let (bob, _events) = adapter_std::spawn(new_node("bob", sockets.local_addr())?, sockets)?;
+    let sockets = adapter_std::machine::Sockets::bind(SocketAddr::from((Ipv4Addr::LOCALHOST, 0)))?;
+    let (bob, _events) = adapter_std::machine::spawn(new_node("bob", sockets.local_addr())?, sockets)?;
 
     let (listener, udp) = bind()?;
     listener.set_nonblocking(true)?;

@@ -2,8 +2,10 @@
 
 use std::io;
 
-use adapter_std::talk::{CallError, CallErrorKind, SendError, StoreError, };
-use adapter_std::{DocumentFileError, Error, IdentityError, KeyFileError, RegisterError};
+use adapter_std::error::{SendError, StoreError};
+use adapter_std::talk::{CallError, CallErrorKind};
+use adapter_std::Error;
+use adapter_std::error::{DocumentFileError, IdentityError, KeyFileError, RegisterError};
 use pyo3::exceptions::{PyOSError, PyRuntimeError, PyValueError};
 use pyo3::prelude::*;
 

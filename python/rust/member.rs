@@ -5,11 +5,11 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use adapter_std::talk::{Bytes, Talk, TalkConfig, is_reserved, member_for_tasks};
-use adapter_std::{
-    Addr, Ban, BanOutcome, Config, Event, Fact, Identity, JoinStatus, Key, Keyring, Name, RegisterError,
-    Roster, State, epoch_now,
-};
+use adapter_std::talk::{Bytes, Talk, TalkConfig, member_for_tasks};
+use swim_talk::is_reserved;
+use adapter_std::{Addr, Ban, Config, Event, Fact, Identity, Key, Keyring, Name, Roster, State, epoch_now};
+use adapter_std::error::RegisterError;
+use adapter_std::status::{BanOutcome, JoinStatus};
 use pyo3::exceptions::PyValueError;
 use pyo3::prelude::*;
 use pyo3::types::PyBytes;

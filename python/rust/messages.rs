@@ -10,11 +10,10 @@ use std::thread;
 use std::time::Duration;
 
 use swim_talk::internal::TalkInternals as _;
-use adapter_std::talk::{
-    Bytes, CallError, CallErrorKind, CallOptions, Dest, FormatName as _, Json, Loss, OwnedDest, Postcard,
-    Raw, Received, SendError, SubscribeOptions, Talk, Topic, TopicId, TypedCallEvent, WhenFull,
-};
-use adapter_std::{JoinStatus, Member, MemberId, Name};
+use adapter_std::error::{Loss, SendError};
+use adapter_std::talk::{Bytes, CallError, CallErrorKind, CallOptions, Dest, FormatName as _, Json, OwnedDest, Postcard, Raw, Received, SubscribeOptions, Talk, Topic, TopicId, TypedCallEvent, WhenFull};
+use adapter_std::{Member, MemberId, Name};
+use adapter_std::status::JoinStatus;
 use futures_core::Stream;
 use pyo3::exceptions::PyValueError;
 use pyo3::prelude::*;

@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use adapter_std::RegisterError;
-use adapter_std::talk::{StoreChange, StoreConfig, StoreStatus, StoreWrite, Talk};
+use adapter_std::error::RegisterError;
+use adapter_std::status::StoreStatus;
+use adapter_std::talk::{StoreChange, StoreConfig, StoreWrite, Talk};
 use pyo3::prelude::*;
 use pyo3::pybacked::PyBackedBytes;
 use swim_driver::Handle;

@@ -10,7 +10,7 @@ use std::task::{Context, Poll};
 
 use futures_core::Stream;
 use swim_core::internal::EventInternals;
-use swim_core::{Entry, Event, Fact, Machine, Membership, Name, Node, Roster};
+use swim_core::{Entry, Fact, Machine, Membership, Name, Node, Roster};
 use tracing::{debug, info, warn};
 
 use crate::lock::Waiter;

@@ -59,6 +59,7 @@ mod discovery;
 mod endpoint;
 mod error;
 mod events;
+pub mod exports;
 mod io;
 mod key;
 mod key_text;

@@ -19,6 +19,7 @@ const LAYERS: &[&[&str]] = &[
     &["discovery"],
     &["server", "talk"],
     &["builder", "error"],
+    &["exports"],
 ];
 
 #[test]

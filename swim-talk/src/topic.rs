@@ -1,6 +1,5 @@
 //! Topics, and the formats of their values.
 
-use alloc::string::String;
 use alloc::vec::Vec;
 use core::fmt;
 use core::hash::{Hash, Hasher};
@@ -456,7 +455,7 @@ mod tests {
 
     #[test]
     fn a_topic_created_at_run_time_equals_a_constant_one() {
-        let setting = String::from("shop/prices");
+        let setting = alloc::string::String::from("shop/prices");
         assert_eq!(
             Topic::<Bytes, (), Raw>::named(setting).id(),
             Topic::<Bytes, (), Raw>::new("shop/prices").id()

@@ -22,7 +22,7 @@
 //! let file = std::env::temp_dir().join(format!("alice-{}.trace", std::process::id()));
 //! let (mut node, _recording) = record(&file, 1 << 20, &initial)?;
 //!
-//! // In a program, an adapter does this: adapter_tokio::spawn(node, sockets).
+//! // In a program, an adapter does this: adapter_tokio::machine::spawn(node, sockets).
 //! node.set(Instant::from_nanos(5), "role", b"primary")?;
 //! node.handle_timeout(Instant::from_nanos(10_000_000_000));
 //! while node.poll_transmit(&mut Vec::new()).is_some() {}

@@ -128,9 +128,9 @@ impl Running {
         let node = Node::new(Config::lan(), local, keyring, seed()?, Instant::ZERO)?;
         let _within = runtime.enter();
         Ok(match adapter {
-            "std" => Self::Blocking(adapter_std::spawn(node, sockets)?.0),
-            "tokio" => Self::Async(adapter_tokio::spawn(node, sockets).0),
-            "smol" => Self::Async(adapter_smol::spawn(node, sockets).0),
+            "std" => Self::Blocking(adapter_std::machine::spawn(node, sockets)?.0),
+            "tokio" => Self::Async(adapter_tokio::machine::spawn(node, sockets).0),
+            "smol" => Self::Async(adapter_smol::machine::spawn(node, sockets).0),
             _ => return Err("say std, tokio, smol or bare".into()),
         })
     }

@@ -5,7 +5,8 @@ use std::process::Termination;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use adapter_std::talk::{StoreConfig, SubscribeOptions, Subscription, Talk, Topic, member};
+use adapter_std::stream::Subscription;
+use adapter_std::talk::{StoreConfig, SubscribeOptions, Talk, Topic, member};
 use adapter_std::{Event, Events, Fact, Handle, Key};
 use sim_kernel::{Host, Sim};
 use tokio::signal::unix::{SignalKind, signal};

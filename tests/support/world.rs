@@ -137,15 +137,15 @@ impl Member {
     fn start(adapter: Adapter, node: Node, sockets: Sockets, options: Options) -> Self {
         let (handle, events) = match adapter {
             Adapter::Std => {
-                let (handle, events) =
-                    adapter_std::spawn_with(node, sockets, options).expect("a thread and a descriptor");
+                let (handle, events) = adapter_std::machine::spawn_with(node, sockets, options)
+                    .expect("a thread and a descriptor");
                 return Self { handle: Handle::Blocking(handle), events: Events::Blocking(events) };
             }
             Adapter::Tokio => {
                 let _within = runtime().enter();
-                adapter_tokio::spawn_with(node, sockets, options)
+                adapter_tokio::machine::spawn_with(node, sockets, options)
             }
-            Adapter::Smol => adapter_smol::spawn_with(node, sockets, options),
+            Adapter::Smol => adapter_smol::machine::spawn_with(node, sockets, options),
         };
         Self { handle: Handle::Async(handle), events: Events::Async(events) }
     }

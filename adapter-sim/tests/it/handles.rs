@@ -4,9 +4,9 @@ use std::pin::Pin;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use adapter_sim::error::Loss;
 use adapter_sim::talk::{
-    CallError, CallErrorKind, CallOptions, Dest, LockConfig, Loss, Stamp, SubscribeOptions, Topic,
-    TypedCallEvent,
+    CallError, CallErrorKind, CallOptions, Dest, LockConfig, Stamp, SubscribeOptions, Topic, TypedCallEvent,
 };
 use adapter_sim::{Cluster, Name, Outcome, Rng, check};
 use futures_core::Stream;

@@ -25,9 +25,10 @@ fn disks_fail_and_dates_jump_under_faults_and_a_seed_repeats_them() {
             loop {
                 let written = write_and_flush().map_err(|error| (error.kind(), error.to_string()));
                 let date = SystemTime::now().duration_since(UNIX_EPOCH)?;
-                seen.lock()
-                    .unwrap()
-                    .push((written, date.checked_sub(cluster.now().since(adapter_sim::Instant::ZERO))));
+                seen.lock().unwrap().push((
+                    written,
+                    date.checked_sub(cluster.now().since(adapter_sim::machine::Instant::ZERO)),
+                ));
                 cluster.sleep(secs(1)).await;
             }
         });

@@ -4,8 +4,11 @@ use std::cell::{Cell, RefCell};
 use std::future::pending;
 use std::time::Duration;
 
+use adapter_sim::machine::Instant;
+use adapter_sim::status::JoinStatus;
 use adapter_sim::talk::{SubscribeOptions, Topic, TypedDelivery};
-use adapter_sim::{Cluster, Instant, JoinStatus, Kernel, Link, NodeId, SeedList};
+use adapter_sim::{Cluster, Kernel, Link, NodeId};
+use swim_core::SeedList;
 
 use crate::{kept, secs};
 

@@ -5,8 +5,9 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use adapter_sim::machine::Instant;
 use adapter_sim::net::{TcpListener, TcpStream};
-use adapter_sim::{Cluster, Instant, Kernel, NodeId, Outcome, check};
+use adapter_sim::{Cluster, Kernel, NodeId, Outcome, check};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::{kept, secs};

@@ -7,9 +7,10 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use adapter_sim::machine::Instant;
 use adapter_sim::net::{TcpListener, TcpStream};
 use adapter_sim::talk::{Dest, SubscribeOptions, Talk, Topic, TypedDelivery};
-use adapter_sim::{Cluster, Error, Fact, Handle, Instant, Outcome, check, search, sweep};
+use adapter_sim::{Cluster, Error, Fact, Handle, Outcome, check, search, sweep};
 use tokio::io::AsyncWriteExt;
 
 use crate::{kept, secs};

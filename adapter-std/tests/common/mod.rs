@@ -7,7 +7,8 @@ mod toy;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
-use adapter_std::{Events, Handle, Limits, Options, Sockets, spawn_with};
+use adapter_std::machine::{Limits, Options, Sockets, spawn_with};
+use adapter_std::{Events, Handle};
 use swim_core::Addr;
 pub use toy::{Seen, Toy};
 

@@ -4,10 +4,9 @@ use std::env;
 use std::net::SocketAddr;
 use std::process::Command;
 
+use adapter_std::machine::{ClusterId, Epoch, Instant, Local, Sockets, spawn};
 use adapter_std::talk::{SubscribeOptions, Talk, TalkConfig, Topic, TypedDelivery, member};
-use adapter_std::{
-    ClusterId, Config, Epoch, Instant, Key, Local, Name, Node, Sockets, epoch_now, seed, spawn,
-};
+use adapter_std::{Config, Key, Name, Node, epoch_now, seed};
 
 use crate::common::{TIMEOUT, localhost};
 

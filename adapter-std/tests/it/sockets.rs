@@ -6,7 +6,9 @@ use std::net::{SocketAddr, TcpListener, UdpSocket};
 
 use crate::common::localhost;
 use crate::ports::free_addr;
-use adapter_std::{BindError, Sockets, epoch_now, seed};
+use adapter_std::error::BindError;
+use adapter_std::machine::Sockets;
+use adapter_std::{epoch_now, seed};
 
 #[test]
 fn port_0_is_replaced_by_one_that_is_free_for_both() {

@@ -98,7 +98,8 @@ fn a_state_channel_has_the_latest_value_also_for_a_member_that_joins_later() {
 
 #[test]
 fn key_values_are_complete_once_they_are_ready_and_show_in_no_register() {
-    use adapter_std::talk::{StoreConfig, StoreStatus};
+    use adapter_std::status::StoreStatus;
+    use adapter_std::talk::StoreConfig;
     const LIMIT: std::time::Duration = std::time::Duration::from_secs(30);
     let start =
         |name| adapter_std::talk::member("stores", name, adapter_std::Keyring::plain()).bind("127.0.0.1:0");

@@ -5,9 +5,10 @@ use std::fmt::Debug;
 use std::time::Duration;
 
 use adapter_std::Key;
+use adapter_std::error::CodecError;
 use adapter_std::talk::{
-    Bytes, CallErrorKind, CallOptions, CodecError, Dest, Format, FormatName, Postcard, SubscribeOptions,
-    Talk, Topic, TypedDelivery, member,
+    Bytes, CallErrorKind, CallOptions, Dest, Format, FormatName, Postcard, SubscribeOptions, Talk, Topic,
+    TypedDelivery, member,
 };
 use serde::Serialize;
 use serde::de::DeserializeOwned;

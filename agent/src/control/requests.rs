@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use serf_rpc::{Coordinate, ForceLeave, Query, Reply, Request, Status};
 use smol::Timer;
+use swim_core::internal::NodeInternals as _;
 use swim_core::{Ban, BanOutcome, Member, Suite};
 
 use super::client::{OpenQuery, stamp};

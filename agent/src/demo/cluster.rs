@@ -7,9 +7,12 @@ use std::sync::mpsc::{self, Receiver, Sender};
 use std::thread;
 use std::time::Duration;
 
+use adapter_std::error::BindError;
+use adapter_std::machine::Sockets;
 use adapter_std::talk::{Talk, TalkConfig};
-use adapter_std::{BindError, Sockets, epoch_now, seed};
+use adapter_std::{epoch_now, seed};
 use smol::future::block_on;
+use swim_core::internal::NodeInternals as _;
 use swim_core::{
     Addr, ClusterId, Config, Event, Fact, Instant, Key, KeyId, Keyring, Local, Name, Node, Roster, StreamId,
     Suite,

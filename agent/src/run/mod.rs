@@ -15,10 +15,9 @@ use std::sync::mpsc::Sender;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use adapter_std::Sockets;
+use adapter_std::machine::Sockets;
 use clap::Args;
 use smol::net::TcpListener;
-use swim_core::internal::NodeInternals as _;
 use swim_core::{Instant, SeedList};
 use swim_driver::Events;
 use swim_driver::internal::{StateFile, follow_selector};
@@ -355,7 +354,7 @@ mod tests {
     use std::sync::mpsc;
 
     use adapter_std::epoch_now;
-    use swim_core::internal::{Journal, JournalInput};
+    use swim_core::internal::{Journal, JournalInput, NodeInternals as _};
     use swim_core::{ClusterId, Config, Event, Keyring, Local, Name, Node, Transmit};
 
     use super::*;

@@ -6,7 +6,9 @@ use std::io;
 use std::net::{Ipv6Addr, SocketAddr};
 use std::time::Duration;
 
-use adapter_std::{BindError, Sockets, epoch_now};
+use adapter_std::epoch_now;
+use adapter_std::error::BindError;
+use adapter_std::machine::Sockets;
 use dns_lookup::get_hostname;
 use serde_json::json;
 use smol::net::TcpListener;

@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use adapter_tokio::Handle;
+use adapter_tokio::stream::Responses;
 use adapter_tokio::talk::{
-    Bytes, CallError, CallOptions, Dest, LockConfig, Locks, Raw, Responses, Talk, Topic, TypedCallEvent,
+    Bytes, CallError, CallOptions, Dest, LockConfig, Locks, Raw, Talk, Topic, TypedCallEvent,
 };
 
 use super::server::{self, DOWNLOAD};

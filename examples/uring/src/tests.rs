@@ -133,9 +133,9 @@ fn each_driver_keeps_the_contract_while_it_carries_long_calls() -> Result<(), Er
         talk.join(Instant::ZERO, std::slice::from_ref(&seed));
         let options = Options { limits: Limits::for_links(), farewell: None };
         let (cluster, _) = match name {
-            "tokio" => adapter_tokio::spawn_with(talk, sockets, options),
-            "smol" => adapter_smol::spawn_with(talk, sockets, options),
-            "threads" => adapter_std::spawn_for_tasks(talk, sockets, options)?,
+            "tokio" => adapter_tokio::machine::spawn_with(talk, sockets, options),
+            "smol" => adapter_smol::machine::spawn_with(talk, sockets, options),
+            "threads" => adapter_std::machine::spawn_for_tasks(talk, sockets, options)?,
             _ => {
                 let (cluster, _, driving) = swim_driver::start(talk, sockets, options);
                 members.push(Box::new(|| Ok(on_mio::run(driving, vec![Box::pin(call(cluster))])?)));

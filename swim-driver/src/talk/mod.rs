@@ -17,8 +17,8 @@ use std::time::Duration;
 use swim_core::{Instant, Machine, MemberId, RegisterError};
 use swim_talk::internal::TalkInternals as _;
 use swim_talk::{
-    Bytes, CallError, CallOptions, Dest, FlushError, FlushId, Format, FormatName, Postcard, Request,
-    SendError, Stamp, SubscribeOptions, Talk, Topic, TopicId, TypedCall,
+    Bytes, CallError, CallOptions, Dest, FlushError, FlushId, Format, FormatName, Request, SendError, Stamp,
+    SubscribeOptions, Talk, Topic, TopicId, TypedCall,
 };
 
 pub use self::call::{Call, Response, Responses, TypedCallEvent};

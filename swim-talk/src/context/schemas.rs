@@ -13,7 +13,7 @@
 //!
 //! If the schemas leave parts out, a message is delivered with both, so that its value is checked when it is decoded.
 
-use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;

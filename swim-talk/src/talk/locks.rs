@@ -1,7 +1,6 @@
 //! The functions of [`Talk`] for locks.
 
 use alloc::boxed::Box;
-use alloc::string::String;
 use alloc::vec::Vec;
 use core::time::Duration;
 

@@ -1,7 +1,6 @@
 //! The public interface: [`Talk`], a node with messages.
 
 use alloc::boxed::Box;
-use alloc::string::String;
 use alloc::vec::Vec;
 use core::fmt;
 

@@ -4,7 +4,6 @@
 //! call or a released claim.
 
 use alloc::collections::BTreeSet;
-use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::mem;

@@ -135,7 +135,7 @@ impl Run {
 
     /// Records what a member's process has read, before it exits.
     fn record_replies(&mut self, member: usize) {
-        let calls = std::mem::take(&mut self.calls[member]);
+        self.calls[member].clear();
         let seen = self.with(member, |app, _| {
             let warnings: Vec<_> = std::iter::from_fn(|| app.talk.next_warning()).collect();
             (std::mem::take(&mut app.replies), warnings, app.talk.stats().answers_unexpected)

@@ -3,7 +3,8 @@
 use std::future::Future;
 use std::time::Duration;
 
-use adapter_tokio::{Change, Changes, Config, Fact, Handle, Key, member};
+use adapter_tokio::stream::Changes;
+use adapter_tokio::{Change, Config, Fact, Handle, Key, member};
 use tests::free_addr;
 
 /// Far more than any step takes.

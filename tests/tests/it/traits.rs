@@ -34,16 +34,20 @@ mod sans_io {
 /// The types that all adapters have.
 macro_rules! common {
     () => {
+        use self::error::*;
+        use self::machine::{Limits, Options, Sockets};
+        use self::status::IoStats;
+        use self::stream::*;
         use super::{has_default, is_comparable, is_error, is_map_key, is_shareable};
 
         check!(is_shareable: Builder, Events, Handle, Identity, Key, Options<Node>, Sockets, StateChanges, Watch);
         check!(is_shareable: talk::Builder, Handle<talk::Talk>, talk::Lease, talk::Locks, talk::OwnStore);
-        check!(is_shareable: talk::Requests<u8, u8>, talk::StoreChanges, talk::Subscription<u8>);
+        check!(is_shareable: Requests<u8, u8>, StoreChanges, Subscription<u8>);
         check!(is_comparable: Ban, ChannelState, IoStats, Limits, talk::TypedDelivery<u8>);
         check!(is_map_key: Value);
         check!(is_error: BindError, DocumentFileError, Error, IdentityError, InvalidEndpoint, KeyFileError);
-        check!(is_error: talk::CallError, talk::FlushError, talk::LockError, talk::Loss, talk::StoreError);
-        check!(is_error: talk::SendError, server::RecvError, server::SendError);
+        check!(is_error: talk::CallError, FlushError, talk::LockError, Loss, StoreError);
+        check!(is_error: SendError, server::RecvError, server::SendError);
         check!(has_default: IoStats, Limits, Options<Node>, server::Options);
     };
 }
@@ -52,7 +56,7 @@ mod blocking {
     use adapter_std::*;
 
     common!();
-    check!(is_map_key: Endpoint, HostPort, server::Credentials, swim_driver::Source);
+    check!(is_map_key: server::Credentials, swim_driver::Endpoint, swim_driver::HostPort, swim_driver::Source);
 }
 
 mod on_smol {

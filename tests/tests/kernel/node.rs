@@ -185,19 +185,19 @@ impl Adapter {
     pub(crate) fn start(self, node: Node, sockets: Sockets) -> (Handle, Events) {
         let (handle, mut events, runtime) = match self {
             Self::Std => {
-                let (handle, events) = adapter_std::spawn(node, sockets).expect("a thread");
+                let (handle, events) = adapter_std::machine::spawn(node, sockets).expect("a thread");
                 return (Handle::Blocking(handle), Box::new(events));
             }
             Self::Tokio => {
                 let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build();
                 let runtime = runtime.expect("a thread");
                 let within = runtime.enter();
-                let (handle, events) = adapter_tokio::spawn(node, sockets);
+                let (handle, events) = adapter_tokio::machine::spawn(node, sockets);
                 drop(within);
                 (handle, events, Some(runtime))
             }
             Self::Smol => {
-                let (handle, events) = adapter_smol::spawn(node, sockets);
+                let (handle, events) = adapter_smol::machine::spawn(node, sockets);
                 (handle, events, None)
             }
         };

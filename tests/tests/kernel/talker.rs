@@ -9,8 +9,9 @@ use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use adapter_tokio::stream::Subscription;
 use adapter_tokio::talk::{
-    CallError, CallOptions, Dest, SubscribeOptions, Subscription, Talk, Topic, TypedDelivery, WhenFull,
+    CallError, CallOptions, Dest, SubscribeOptions, Talk, Topic, TypedDelivery, WhenFull,
 };
 use adapter_tokio::{Key, MemberId, Name};
 use smol::Timer;

@@ -14,8 +14,9 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use adapter_sim::{Cluster, search};
+use adapter_tokio::error::Elapsed;
 use adapter_tokio::talk::{CallErrorKind, CallOptions, Dest, SubscribeOptions, Talk, Topic};
-use adapter_tokio::{Elapsed, Error, Handle, Key};
+use adapter_tokio::{Error, Handle, Key};
 
 use crate::cache::{Cache, Entries};
 use crate::runtime::runtime;

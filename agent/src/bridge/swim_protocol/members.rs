@@ -8,8 +8,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::time::Duration;
 
-use adapter_smol::{Handle as NodeHandle, Options, Sockets, epoch_now, seed};
-use adapter_std::{ClusterId, Config, Instant, Keyring, Local, Member, Name, Node, State};
+use adapter_smol::machine::{Options, Sockets};
+use adapter_smol::{Handle as NodeHandle, epoch_now, seed};
+use adapter_std::machine::{ClusterId, Instant, Local};
+use adapter_std::{Config, Keyring, Member, Name, Node, State};
 use interop::swim_protocol::{self, Status, Values};
 use smol::channel::Sender;
 
@@ -140,7 +142,7 @@ impl ImportedMembers {
         node.set(Instant::ZERO, ORIGIN, ORIGIN_VALUE.as_bytes())?;
         node.set(Instant::ZERO, IMPORTED_BY, own.as_str().as_bytes())?;
         let options = Options { farewell: Some(Node::leave), ..Options::default() };
-        let (handle, _) = adapter_smol::spawn_with(node, sockets, options);
+        let (handle, _) = adapter_smol::machine::spawn_with(node, sockets, options);
         handle.join(&[advertised]);
         Ok(Some(handle))
     }

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use swim_core::MemberId;
 use swim_talk::internal::Deliveries;
+use swim_talk::internal::SubscribeInternals as _;
 use swim_talk::internal::TalkInternals as _;
 use swim_talk::{
     Bytes, CallError, CallEvent, CallId, CallOptions, Delivery, Dest, InboxId, RawResponse, RequestId,

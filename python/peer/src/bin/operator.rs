@@ -5,7 +5,8 @@
 
 use std::error::Error;
 
-use adapter_std::{Name, OperatorKey, seed};
+use adapter_std::{Name, seed};
+use swim_core::OperatorKey;
 
 fn main() -> Result<(), Box<dyn Error>> {
     let arguments: Vec<String> = std::env::args().skip(1).collect();

@@ -128,7 +128,7 @@ impl KeyRotation {
 }
 
 fn fingerprint(key: &str) -> String {
-    key.parse::<adapter_std::SuiteKey>().expect("a key").fingerprint().to_string()
+    key.parse::<swim_core::Key>().expect("a key").fingerprint().to_string()
 }
 
 /// Succeeds if each node lists all nodes as alive, with their own tags, and they all respond to a query.

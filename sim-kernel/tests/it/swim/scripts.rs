@@ -4,7 +4,8 @@ use std::sync::{Arc, Mutex};
 use std::thread::sleep;
 use std::time::Instant;
 
-use adapter_std::talk::{Bytes, Dest, Raw, StoreConfig, StoreError, SubscribeOptions, Topic, TypedDelivery};
+use adapter_std::error::StoreError;
+use adapter_std::talk::{Bytes, Dest, Raw, StoreConfig, SubscribeOptions, Topic, TypedDelivery};
 use adapter_std::{Error, Keyring};
 use sim_kernel::{Host, Sim};
 

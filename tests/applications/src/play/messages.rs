@@ -1,7 +1,8 @@
 //! The steps that send and read messages.
 
 use adapter_sim::Contact;
-use adapter_sim::talk::{Dest, Loss, SendError, Stamp, SubscribeOptions, WhenFull};
+use adapter_sim::error::{Loss, SendError};
+use adapter_sim::talk::{Dest, Stamp, SubscribeOptions, WhenFull};
 
 use super::millis;
 use super::process::{Number, Order, Process, Topic, kind, text};

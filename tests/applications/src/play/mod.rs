@@ -12,7 +12,8 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use adapter_sim::{Cluster, Instant, Kernel, Link, MemberId, Name, NodeId};
+use adapter_sim::machine::Instant;
+use adapter_sim::{Cluster, Kernel, Link, MemberId, Name, NodeId};
 use sim::fault::{Firewall, Paths};
 
 use self::process::Process;

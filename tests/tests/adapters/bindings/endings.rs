@@ -27,9 +27,9 @@ use std::thread;
 use std::time::Duration;
 
 use adapter_std::State;
+use adapter_std::stream::Subscription;
 use adapter_std::talk::{
-    CallErrorKind, Dest, LockConfig, StoreConfig, SubscribeOptions, Subscription, TypedCallEvent,
-    TypedDelivery,
+    CallErrorKind, Dest, LockConfig, StoreConfig, SubscribeOptions, TypedCallEvent, TypedDelivery,
 };
 use smol::stream::StreamExt;
 use smol::{Timer, channel};

@@ -4,6 +4,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::time::Duration;
 
 use smol::Timer;
+use swim_core::internal::NodeInternals as _;
 use swim_core::{Fact, Key, Keyring, Node, RegisterError};
 use swim_driver::Error;
 use tests::bind_addr;

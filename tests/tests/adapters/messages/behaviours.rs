@@ -7,9 +7,8 @@ use std::thread;
 use std::time::Duration;
 
 use adapter_std::Member;
-use adapter_std::talk::{
-    CallErrorKind, Dest, SendError, SubscribeOptions, TypedCallEvent, TypedDelivery, WhenFull,
-};
+use adapter_std::error::SendError;
+use adapter_std::talk::{CallErrorKind, Dest, SubscribeOptions, TypedCallEvent, TypedDelivery, WhenFull};
 use smol::channel;
 
 use super::talker::{AT_ONCE, Deliveries, Talker, TextTopic, eventually};

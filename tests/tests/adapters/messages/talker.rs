@@ -7,9 +7,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use adapter_std::error::SendError;
+use adapter_std::status::TalkStats;
 use adapter_std::talk::{
-    CallError, CallErrorKind, CallOptions, Dest, Incoming, Request, SendError, SubscribeOptions, Talk,
-    TalkStats, Topic, TypedCallEvent, TypedDelivery,
+    CallError, CallErrorKind, CallOptions, Dest, Incoming, Request, SubscribeOptions, Talk, Topic,
+    TypedCallEvent, TypedDelivery,
 };
 use adapter_std::{Config, Key, MemberId, Name};
 use smol::Timer;

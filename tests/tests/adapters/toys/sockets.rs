@@ -85,11 +85,12 @@ fn datagrams_arrive_while_a_stream_is_always_readable(on: Adapter) {
     let options = Options { limits: Limits { stream_bytes: u64::MAX, ..Limits::default() }, farewell: None };
     let most = match on {
         Adapter::Std => {
-            let (_handle, mut events) = adapter_std::spawn_with(reader, sockets, options).expect("a thread");
+            let (_handle, mut events) =
+                adapter_std::machine::spawn_with(reader, sockets, options).expect("a thread");
             events.next()
         }
         Adapter::Smol => {
-            let (_handle, mut events) = adapter_smol::spawn_with(reader, sockets, options);
+            let (_handle, mut events) = adapter_smol::machine::spawn_with(reader, sockets, options);
             block_on(events.next())
         }
         // With one thread, no other one polls the sockets meanwhile.
@@ -97,7 +98,7 @@ fn datagrams_arrive_while_a_stream_is_always_readable(on: Adapter) {
             let runtime =
                 tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
             runtime.block_on(async {
-                let (_handle, mut events) = adapter_tokio::spawn_with(reader, sockets, options);
+                let (_handle, mut events) = adapter_tokio::machine::spawn_with(reader, sockets, options);
                 events.next().await
             })
         }

@@ -32,14 +32,14 @@ pub(crate) fn start(on: Adapter, sockets: Sockets, limits: Limits) -> (Handle, E
     let (toy, options) = (Checked::new(Toy::default()), Options { limits, farewell: None });
     let (handle, events) = match on {
         Adapter::Std => {
-            let (handle, events) = adapter_std::spawn_with(toy, sockets, options).expect("a thread");
+            let (handle, events) = adapter_std::machine::spawn_with(toy, sockets, options).expect("a thread");
             return (Handle::Blocking(handle), Events::Blocking(events));
         }
         Adapter::Tokio => {
             let _within = runtime().enter();
-            adapter_tokio::spawn_with(toy, sockets, options)
+            adapter_tokio::machine::spawn_with(toy, sockets, options)
         }
-        Adapter::Smol => adapter_smol::spawn_with(toy, sockets, options),
+        Adapter::Smol => adapter_smol::machine::spawn_with(toy, sockets, options),
     };
     (Handle::Async(handle), Events::Async(events))
 }
