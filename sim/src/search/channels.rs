@@ -4,7 +4,7 @@
 //! |---|---|---|
 //! | faults | members write under faults of all kinds, some in the instant of their start, and leave in the next | the laws `lasts` and `later` |
 //! | recovery | the faults end | all read the same, and then only probe |
-//! | single writes | by a member that has just started, leaves at once, or is of an earlier release; sometimes behind a firewall | all read that value |
+//! | single writes | by a member that has just started, or leaves at once; sometimes behind a firewall | all read that value |
 //! | restarts | all members are replaced, or start from their snapshots at once | the value is still there |
 
 use std::fmt::Write as _;
