@@ -2,10 +2,10 @@
 
 use std::io;
 
-use adapter_std::error::{SendError, StoreError};
-use adapter_std::talk::{CallError, CallErrorKind};
 use adapter_std::Error;
 use adapter_std::error::{DocumentFileError, IdentityError, KeyFileError, RegisterError};
+use adapter_std::error::{SendError, StoreError};
+use adapter_std::talk::{CallError, CallErrorKind};
 use pyo3::exceptions::{PyOSError, PyRuntimeError, PyValueError};
 use pyo3::prelude::*;
 
@@ -75,9 +75,7 @@ pub(crate) fn store_error(error: &StoreError) -> PyErr {
 
 pub(crate) fn send_error(error: &SendError) -> PyErr {
     match error {
-        SendError::Codec(_) | SendError::TooLong { .. } => {
-            PyValueError::new_err(error.to_string())
-        }
+        SendError::Codec(_) | SendError::TooLong { .. } => PyValueError::new_err(error.to_string()),
         error => unanswered(&error.to_string()),
     }
 }

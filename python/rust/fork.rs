@@ -47,7 +47,7 @@ pub(crate) fn after_fork_in_parent() {
 #[pyfunction]
 pub(crate) fn after_fork_in_child() -> Vec<RawFd> {
     for handle in lock(&MEMBERS).iter().filter_map(|member| member.get().ok()?.upgrade()) {
-        swim_driver::internal::release_inherited_state_file(handle);
+        swim_driver::internal::release_inherited_state_file(&handle);
     }
     FORKS.fetch_add(1, Ordering::Relaxed);
     // Leaked, so that no socket closes its descriptor a second time.

@@ -5,15 +5,15 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use adapter_std::talk::{Bytes, Talk, TalkConfig, member_for_tasks};
-use swim_talk::is_reserved;
-use adapter_std::{Addr, Ban, Config, Event, Fact, Identity, Key, Keyring, Name, Roster, State, epoch_now};
 use adapter_std::error::RegisterError;
 use adapter_std::status::{BanOutcome, JoinStatus};
+use adapter_std::talk::{Bytes, Talk, TalkConfig, member_for_tasks};
+use adapter_std::{Addr, Ban, Config, Event, Fact, Identity, Key, Keyring, Name, Roster, State, epoch_now};
 use pyo3::exceptions::PyValueError;
 use pyo3::prelude::*;
 use pyo3::types::PyBytes;
 use swim_driver::{ChannelState, Handle, Membership as _, needs_operator};
+use swim_talk::is_reserved;
 
 use crate::error::{error, register};
 use crate::event_loop::{Awaitable, EventLoop, Notifier};

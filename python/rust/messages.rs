@@ -9,17 +9,20 @@ use std::task::{Context, Poll, Waker};
 use std::thread;
 use std::time::Duration;
 
-use swim_talk::internal::TalkInternals as _;
 use adapter_std::error::{Loss, SendError};
-use adapter_std::talk::{Bytes, CallError, CallErrorKind, CallOptions, Dest, FormatName as _, Json, OwnedDest, Postcard, Raw, Received, SubscribeOptions, Talk, Topic, TopicId, TypedCallEvent, WhenFull};
-use adapter_std::{Member, MemberId, Name};
 use adapter_std::status::JoinStatus;
+use adapter_std::talk::{
+    Bytes, CallError, CallErrorKind, CallOptions, Dest, FormatName as _, Json, OwnedDest, Postcard, Raw,
+    Received, SubscribeOptions, Talk, Topic, TopicId, TypedCallEvent, WhenFull,
+};
+use adapter_std::{Member, MemberId, Name};
 use futures_core::Stream;
 use pyo3::exceptions::PyValueError;
 use pyo3::prelude::*;
 use pyo3::pybacked::PyBackedBytes;
 use swim_driver::Handle;
 use swim_driver::talk::{Incoming, Requests, Subscription};
+use swim_talk::internal::TalkInternals as _;
 
 use crate::error::{error, exception, fault, register, send_error, send_error_to, unanswered, with_member};
 use crate::event_loop::{Awaitable, EventLoop, WaiterHandle, lock, now};
@@ -263,7 +266,8 @@ impl Messages {
         let rules = SubscribeOptions::new().max_bytes(INBOX_BYTES).max_active(at_once).blocking_handlers();
         let rules = if published { rules.messages_as_requests() } else { rules };
         let (json, raw) = (named(name, true), named(name, false));
-        let both = swim_driver::internal::requests_for_handler(handle, &[&json, &raw], rules).map_err(|why| register(&why))?;
+        let both = swim_driver::internal::requests_for_handler(&handle, &[&json, &raw], rules)
+            .map_err(|why| register(&why))?;
         let (event_loop, json) = (Arc::clone(&self.event_loop), json.id());
         Ok(Source::new(&self.event_loop, Serving(both), move |incoming| {
             let is_json = incoming.topic().is_under(json);
