@@ -22,7 +22,8 @@ pub enum Addr {
 
 /// The error when creating the address of a Unix socket that is empty, longer than [`UNIX_ADDR_MAX`] bytes, or a path
 /// with a NUL.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("a Unix socket address has 1 to {UNIX_ADDR_MAX} bytes, a path none of them NUL")]
 pub struct InvalidUnixAddr;
 
 impl Addr {
@@ -138,11 +139,3 @@ impl AddrRef<'_> {
         }
     }
 }
-
-impl fmt::Display for InvalidUnixAddr {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "a Unix socket address has 1 to {UNIX_ADDR_MAX} bytes, a path none of them NUL")
-    }
-}
-
-impl core::error::Error for InvalidUnixAddr {}

@@ -157,51 +157,40 @@ fn take<const N: usize>(bytes: &mut &[u8]) -> Result<[u8; N], OpenError> {
 }
 
 /// The error when opening a frame. The content of such a frame must not be used.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, thiserror::Error)]
 pub enum OpenError {
     /// The frame is shorter than a header and a tag.
+    #[error("too short for a frame")]
     TooShort,
     /// The bytes do not start with "SW": another program sends to this address.
+    #[error("not a swim frame")]
     BadMagic,
     /// The frame has another version of this protocol.
+    #[error("unknown protocol version")]
     UnknownVersion,
     /// The type of the seal is unknown, a plain frame has a key id, or the certificate of the sender is needed but not
     /// known; see [`Header::is_of_pair`].
+    #[error("unknown seal")]
     UnknownSeal,
     /// The sequence is 0, which is not valid.
+    #[error("invalid sequence 0")]
     BadSequence,
     /// The frame belongs to another cluster.
+    #[error("frame of another cluster")]
     ForeignCluster,
     /// The frame is plain, and the keyring accepts only sealed ones.
+    #[error("plain frame, but only sealed frames are accepted")]
     PlainRefused,
     /// The frame is sealed, and the keyring has no keys.
+    #[error("sealed frame, but no key is configured")]
     SealedRefused,
     /// The keyring has no key with this id for the suite of the frame.
+    #[error("sealed with the unknown key {0}")]
     UnknownKey(KeyId),
     /// The tag is invalid: the frame was corrupted, forged, or sealed with another key that has the same id.
+    #[error("invalid tag: the frame was corrupted, forged, or sealed with another key")]
     BadTag,
 }
-
-impl fmt::Display for OpenError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::TooShort => f.write_str("too short for a frame"),
-            Self::BadMagic => f.write_str("not a swim frame"),
-            Self::UnknownVersion => f.write_str("unknown protocol version"),
-            Self::UnknownSeal => f.write_str("unknown seal"),
-            Self::BadSequence => f.write_str("invalid sequence 0"),
-            Self::ForeignCluster => f.write_str("frame of another cluster"),
-            Self::PlainRefused => f.write_str("plain frame, but only sealed frames are accepted"),
-            Self::SealedRefused => f.write_str("sealed frame, but no key is configured"),
-            Self::UnknownKey(id) => write!(f, "sealed with the unknown key {id}"),
-            Self::BadTag => {
-                f.write_str("invalid tag: the frame was corrupted, forged, or sealed with another key")
-            }
-        }
-    }
-}
-
-impl core::error::Error for OpenError {}
 
 /// Builds a frame in a buffer of the caller. Created by [`Keyring::frame`](crate::Keyring::frame).
 ///
@@ -405,22 +394,14 @@ impl StreamDecoder {
 }
 
 /// The error when a stream announces a frame shorter than any valid one, or longer than the receiver accepts.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("invalid frame length {announced}: expected {FRAME_MIN} to {max} bytes")]
 pub struct BadFrameLength {
     /// Announced length in bytes.
     pub announced: u32,
     /// Maximum accepted length in bytes.
     pub max: usize,
 }
-
-impl fmt::Display for BadFrameLength {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { announced, max } = self;
-        write!(f, "invalid frame length {announced}: expected {FRAME_MIN} to {max} bytes")
-    }
-}
-
-impl core::error::Error for BadFrameLength {}
 
 #[cfg(test)]
 mod tests {

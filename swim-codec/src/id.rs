@@ -85,27 +85,18 @@ impl fmt::Debug for Name {
 }
 
 /// The error when creating a [`Name`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidName {
     /// The name is empty.
+    #[error("a name has 1 to {NAME_MAX} bytes, this one is empty")]
     Empty,
     /// The name has more than [`NAME_MAX`] bytes.
+    #[error("a name has 1 to {NAME_MAX} bytes, this one has {len}")]
     TooLong {
         /// Length of the name in bytes.
         len: usize,
     },
 }
-
-impl fmt::Display for InvalidName {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Empty => write!(f, "a name has 1 to {NAME_MAX} bytes, this one is empty"),
-            Self::TooLong { len } => write!(f, "a name has 1 to {NAME_MAX} bytes, this one has {len}"),
-        }
-    }
-}
-
-impl core::error::Error for InvalidName {}
 
 /// Identifies a member: the first eight bytes of the SHA-256 of its name.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -363,20 +363,26 @@ const BAN: &str = "swim ban";
 pub const DOCUMENT_MAX: usize = 1024;
 
 /// The error when parsing a [`Document`]. It quotes nothing of the text, which may be a secret.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum InvalidDocument {
     /// The text does not start with the title of a document.
+    #[error("the first line must be `{OPERATOR_KEY}`, `{IDENTITY}` or `{BAN}`")]
     NoDocument,
     /// The field with this name is missing or invalid.
+    #[error("the line `{0} = …` is missing or damaged")]
     Field(&'static str),
     /// The signature does not match the other fields: a field was changed.
+    #[error("a line was changed: the operator signed something else")]
     Damaged,
     /// The document is an operator key, and another type was expected.
+    #[error("this is the key of an operator, which belongs on no host")]
     IsOperatorKey,
     /// The document is an identity, and another type was expected.
+    #[error("this is the identity of a member")]
     IsIdentity,
     /// The document is a ban, and another type was expected.
+    #[error("this is a ban")]
     IsBan,
 }
 
@@ -501,20 +507,3 @@ fn to_string(text: fmt::Arguments<'_>) -> Zeroizing<String> {
     let _infallible = string.write_fmt(text);
     string
 }
-
-impl fmt::Display for InvalidDocument {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::NoDocument => {
-                write!(f, "the first line must be `{OPERATOR_KEY}`, `{IDENTITY}` or `{BAN}`")
-            }
-            Self::Field(field) => write!(f, "the line `{field} = …` is missing or damaged"),
-            Self::Damaged => f.write_str("a line was changed: the operator signed something else"),
-            Self::IsOperatorKey => f.write_str("this is the key of an operator, which belongs on no host"),
-            Self::IsIdentity => f.write_str("this is the identity of a member"),
-            Self::IsBan => f.write_str("this is a ban"),
-        }
-    }
-}
-
-impl core::error::Error for InvalidDocument {}

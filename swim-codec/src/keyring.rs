@@ -323,36 +323,27 @@ impl fmt::Debug for Keyring {
 }
 
 /// The error when changing the keys of a [`Keyring`], which then stays unchanged.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum KeyringError {
     /// The keyring is plain. Replace it with one that has a key.
+    #[error("a plain keyring has no keys to change")]
     Plain,
     /// The key is already installed.
+    #[error("the key is already installed")]
     AlreadyInstalled,
     /// Another installed key has the same id, so frames could not distinguish them.
+    #[error("another key has the id {0} too: generate a new key instead")]
     SameId(KeyId),
     /// The keyring has [`KEYS_MAX`] keys.
+    #[error("a keyring has at most {KEYS_MAX} keys: remove one first")]
     Full,
     /// No key with this id is installed.
+    #[error("no key with the id {0} is installed")]
     Unknown(KeyId),
     /// The key seals frames. Switch to another one before removing it.
+    #[error("the key {0} seals frames: switch to another key first")]
     InUse(KeyId),
 }
-
-impl fmt::Display for KeyringError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Plain => f.write_str("a plain keyring has no keys to change"),
-            Self::AlreadyInstalled => f.write_str("the key is already installed"),
-            Self::SameId(id) => write!(f, "another key has the id {id} too: generate a new key instead"),
-            Self::Full => write!(f, "a keyring has at most {KEYS_MAX} keys: remove one first"),
-            Self::Unknown(id) => write!(f, "no key with the id {id} is installed"),
-            Self::InUse(id) => write!(f, "the key {id} seals frames: switch to another key first"),
-        }
-    }
-}
-
-impl core::error::Error for KeyringError {}
 
 /// How a keyring with keys handles plain frames.
 ///

@@ -496,34 +496,25 @@ messages! {
 }
 
 /// The error when decoding a message.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, thiserror::Error)]
 pub enum Malformed {
     /// The body or the message ends within a field.
+    #[error("the message is truncated")]
     Truncated,
     /// The message has bytes after its last field.
+    #[error("the message has trailing bytes")]
     TrailingBytes,
     /// A number is not encoded in as few bytes as possible.
+    #[error("a number is not encoded in the shortest form")]
     Overlong,
     /// A length is outside its [limit](crate::limits), the path of a Unix socket contains a NUL, or an IPv4 address is
     /// mapped into IPv6.
+    #[error("a length is outside its limit")]
     OverLimit,
     /// A field has an invalid value: text that is not UTF-8, an unknown variant, or a number that is too large.
+    #[error("a field has an invalid value")]
     Meaningless,
 }
-
-impl fmt::Display for Malformed {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Truncated => "the message is truncated",
-            Self::TrailingBytes => "the message has trailing bytes",
-            Self::Overlong => "a number is not encoded in the shortest form",
-            Self::OverLimit => "a length is outside its limit",
-            Self::Meaningless => "a field has an invalid value",
-        })
-    }
-}
-
-impl core::error::Error for Malformed {}
 
 /// Appends `message` if it is within the [`limits`](crate::limits) and takes at most `room` bytes, with its kind and
 /// length. Otherwise returns `false` and leaves `buf` unchanged.

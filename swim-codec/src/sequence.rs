@@ -63,16 +63,9 @@ impl TryFrom<u64> for Epoch {
 }
 
 /// The error when converting a number larger than [`Epoch::MAX`] to an [`Epoch`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("an epoch is at most {U48_MAX}")]
 pub struct EpochTooLarge;
-
-impl fmt::Display for EpochTooLarge {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "an epoch is at most {U48_MAX}")
-    }
-}
-
-impl core::error::Error for EpochTooLarge {}
 
 /// Number that a member raises to refute a suspicion (SWIM §4.2). Each epoch starts with 0.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]

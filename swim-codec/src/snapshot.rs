@@ -235,19 +235,23 @@ fn read(kind: u8, bytes: &[u8]) -> Result<Option<Record<'_>>, Malformed> {
 }
 
 /// The error when opening a snapshot. The member can start without it, as it did the first time.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum SnapshotError {
     /// The bytes do not start with "SWIMSNAP".
+    #[error("not a swim snapshot")]
     NotASnapshot,
     /// The snapshot has another version of the format.
+    #[error("a snapshot of version {version}, and only {VERSION} is known")]
     UnknownVersion {
         /// Version of the snapshot.
         version: u8,
     },
     /// The checksum does not match: the snapshot was truncated or changed.
+    #[error("the snapshot is cut short or damaged")]
     Damaged,
     /// The checksum matches, but a record is invalid.
+    #[error("the snapshot has an invalid record: {0}")]
     Malformed(Malformed),
 }
 
@@ -256,18 +260,3 @@ impl From<Malformed> for SnapshotError {
         Self::Malformed(malformed)
     }
 }
-
-impl fmt::Display for SnapshotError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::NotASnapshot => f.write_str("not a swim snapshot"),
-            Self::UnknownVersion { version } => {
-                write!(f, "a snapshot of version {version}, and only {VERSION} is known")
-            }
-            Self::Damaged => f.write_str("the snapshot is cut short or damaged"),
-            Self::Malformed(malformed) => write!(f, "the snapshot has an invalid record: {malformed}"),
-        }
-    }
-}
-
-impl core::error::Error for SnapshotError {}

@@ -375,10 +375,11 @@ fn count(field: &'static str, value: impl Into<u32>, min: u32, max: u32) -> Resu
 }
 
 /// Error for a setting that is out of range.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ConfigError {
     /// The field is below its minimum.
+    #[error("{field} must be at least {min}")]
     Below {
         /// The field of [`Config`].
         field: &'static str,
@@ -386,6 +387,7 @@ pub enum ConfigError {
         min: Bound,
     },
     /// The field is above its maximum.
+    #[error("{field} must be at most {max}")]
     Above {
         /// The field of [`Config`].
         field: &'static str,
@@ -393,6 +395,7 @@ pub enum ConfigError {
         max: Bound,
     },
     /// The field is not below another field.
+    #[error("{field} must be below {other}")]
     NotBelow {
         /// The field of [`Config`].
         field: &'static str,
@@ -401,8 +404,16 @@ pub enum ConfigError {
     },
     /// Nothing can be sent to the advertised address: it is unspecified, has port 0, or is an invalid Unix address
     /// (empty, too long, or a path with a NUL).
+    #[error(
+        "addr must be one that others can reach: not unspecified (0.0.0.0, ::), not port 0, no Unix address that is \
+                 empty, too long, or a path with a NUL"
+    )]
     UnusableAddress,
     /// [`Config::tolerated_pause`] is shorter than three probe intervals.
+    #[error(
+        "a tolerated_pause of {pause:?} needs a probe_interval of at most {probe_interval:?}, and a probe_timeout \
+                 below that"
+    )]
     PauseTooShort {
         /// The tolerated pause.
         pause: Duration,
@@ -420,25 +431,6 @@ pub enum Bound {
     Count(u32),
 }
 
-impl fmt::Display for ConfigError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Below { field, min } => write!(f, "{field} must be at least {min}"),
-            Self::Above { field, max } => write!(f, "{field} must be at most {max}"),
-            Self::NotBelow { field, other } => write!(f, "{field} must be below {other}"),
-            Self::PauseTooShort { pause, probe_interval } => write!(
-                f,
-                "a tolerated_pause of {pause:?} needs a probe_interval of at most {probe_interval:?}, and a probe_timeout \
-                 below that"
-            ),
-            Self::UnusableAddress => f.write_str(
-                "addr must be one that others can reach: not unspecified (0.0.0.0, ::), not port 0, no Unix address that is \
-                 empty, too long, or a path with a NUL",
-            ),
-        }
-    }
-}
-
 impl fmt::Display for Bound {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -447,8 +439,6 @@ impl fmt::Display for Bound {
         }
     }
 }
-
-impl core::error::Error for ConfigError {}
 
 #[cfg(feature = "serde")]
 impl Config {

@@ -314,22 +314,31 @@ impl Fact {
 }
 
 /// Reason for which an attempt to join through a seed failed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, thiserror::Error)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize), serde(rename_all = "snake_case"))]
 #[non_exhaustive]
 pub enum JoinFailure {
     /// The connection failed or was lost.
+    #[error("it cannot be reached; check that the node there runs and that its port is open")]
     Unreachable,
     /// The seed closed the stream without a response: it has too many streams, has removed the key of this node, does
     /// not trust this node's identity, or is not a swim node.
+    #[error(
+        "it closed the stream without an answer: it has no room, has given up the key with which this node seals, \
+                 does not trust the identity of this node, or is no swim node"
+    )]
     Refused,
     /// This node cannot open or read the response: the seed has another key, another cluster name, or this node's name.
+    #[error("its answer cannot be read; it has another key, another cluster name, or this node's name")]
     BadAnswer,
     /// The exchange took longer than [`Config::stream_timeout`](crate::Config::stream_timeout).
+    #[error("it did not answer in time; it is overloaded, or the network is slow")]
     TimedOut,
     /// This node has too many open streams.
+    #[error("it was not tried, because this node has too many streams open")]
     TooManyStreams,
     /// The seed has an identity, and closed the stream without a response, because this node has none.
+    #[error("it listens to no member without an identity, and this node has none; give this node one")]
     NoIdentity,
 }
 
@@ -492,31 +501,6 @@ impl fmt::Display for Fact {
         }
     }
 }
-
-impl fmt::Display for JoinFailure {
-    /// Formats the cause and what to check.
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Unreachable => {
-                "it cannot be reached; check that the node there runs and that its port is open"
-            }
-            Self::Refused => {
-                "it closed the stream without an answer: it has no room, has given up the key with which this node seals, \
-                 does not trust the identity of this node, or is no swim node"
-            },
-            Self::BadAnswer => {
-                "its answer cannot be read; it has another key, another cluster name, or this node's name"
-            }
-            Self::TimedOut => "it did not answer in time; it is overloaded, or the network is slow",
-            Self::NoIdentity => {
-                "it listens to no member without an identity, and this node has none; give this node one"
-            }
-            Self::TooManyStreams => "it was not tried, because this node has too many streams open",
-        })
-    }
-}
-
-impl core::error::Error for JoinFailure {}
 
 /// Formats a member with its address.
 struct At<'a>(&'a Peer);

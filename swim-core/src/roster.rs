@@ -2,7 +2,6 @@
 
 use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
-use core::fmt;
 
 use swim_codec::Name;
 
@@ -51,7 +50,8 @@ pub struct Entry {
 }
 
 /// Error for lost events. Continue with [`Roster::of`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("the events between {last} and {next} were lost")]
 pub struct Lost {
     /// Version of the last event that was applied.
     pub last: u64,
@@ -179,11 +179,3 @@ impl Entry {
         };
     }
 }
-
-impl fmt::Display for Lost {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "the events between {} and {} were lost", self.last, self.next)
-    }
-}
-
-impl core::error::Error for Lost {}

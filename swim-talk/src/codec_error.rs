@@ -4,7 +4,8 @@ use alloc::string::String;
 use core::fmt;
 
 /// The error when encoding or decoding a value.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
 pub struct CodecError(pub(crate) String);
 
 impl CodecError {
@@ -14,11 +15,3 @@ impl CodecError {
         Self(alloc::format!("{reason}"))
     }
 }
-
-impl fmt::Display for CodecError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
-    }
-}
-
-impl core::error::Error for CodecError {}

@@ -1,6 +1,5 @@
 //! Settings of messaging.
 
-use core::fmt;
 use core::time::Duration;
 
 use swim_core::RegisterError;
@@ -67,10 +66,11 @@ impl TalkConfig {
 }
 
 /// The error when enabling messages.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum TalkConfigError {
     /// A field of [`TalkConfig`] is out of range.
+    #[error("{field} must be {range}")]
     OutOfRange {
         /// Name of the field.
         field: &'static str,
@@ -78,16 +78,6 @@ pub enum TalkConfigError {
         range: &'static str,
     },
     /// The topics of this member cannot be published, because the node has no room for another register.
+    #[error("cannot publish the topics of this member: {0}")]
     Register(RegisterError),
 }
-
-impl fmt::Display for TalkConfigError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::OutOfRange { field, range } => write!(f, "{field} must be {range}"),
-            Self::Register(error) => write!(f, "cannot publish the topics of this member: {error}"),
-        }
-    }
-}
-
-impl core::error::Error for TalkConfigError {}

@@ -216,10 +216,11 @@ impl fmt::Debug for Dest<'_> {
 }
 
 /// The error when sending a message. No member has received it.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum SendError {
     /// The message is longer than [`TalkConfig::max_message`](crate::TalkConfig::max_message).
+    #[error("the message has {len} bytes; the maximum is {max}")]
     TooLong {
         /// Length of the message, in bytes.
         len: usize,
@@ -228,37 +229,27 @@ pub enum SendError {
     },
     /// The queue for the member is full. In your own event loop, a [`Notice::RoomToSend`](crate::Notice::RoomToSend) follows if
     /// the message was a typed value.
+    #[error("the send queue to this member is full: send more slowly")]
     Full,
     /// The member could not be reached a moment ago.
+    #[error("there is no connection to this member")]
     Unreachable,
     /// The member is not alive, or does not exchange messages.
+    #[error("no live member with this id exchanges messages")]
     UnknownMember,
     /// 65 536 calls are open, or have replies that were not read.
+    #[error("too many calls are open: read or cancel some first")]
     TooManyCalls,
     /// This member is leaving the cluster.
+    #[error("this member is leaving the cluster")]
     Leaving,
     /// This member has not joined.
+    #[error("this member has not joined yet: wait for `joined`")]
     NotJoined,
     /// The format cannot encode the value.
+    #[error("the message cannot be encoded: {0}")]
     Codec(CodecError),
     /// This member has ended because of a name conflict or a ban. Only the adapters return it.
+    #[error("{0}")]
     Ended(Box<Fact>),
 }
-
-impl fmt::Display for SendError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::TooLong { len, max } => write!(f, "the message has {len} bytes; the maximum is {max}"),
-            Self::Full => f.write_str("the send queue to this member is full: send more slowly"),
-            Self::Unreachable => f.write_str("there is no connection to this member"),
-            Self::UnknownMember => f.write_str("no live member with this id exchanges messages"),
-            Self::TooManyCalls => f.write_str("too many calls are open: read or cancel some first"),
-            Self::Leaving => f.write_str("this member is leaving the cluster"),
-            Self::NotJoined => f.write_str("this member has not joined yet: wait for `joined`"),
-            Self::Codec(error) => write!(f, "the message cannot be encoded: {error}"),
-            Self::Ended(reason) => reason.fmt(f),
-        }
-    }
-}
-
-impl core::error::Error for SendError {}

@@ -28,10 +28,11 @@ pub enum Delivery {
 }
 
 /// Messages of a subscription that cannot be delivered. The subscription continues.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Loss {
     /// They have not arrived, or the inbox was full.
+    #[error("{count} {} lost", if *count == 1 { "message was" } else { "messages were" })]
     Missed {
         /// The sender.
         from: MemberId,
@@ -42,6 +43,7 @@ pub enum Loss {
     },
     /// A message is not a value of the subscribed type, as when the [schemas](crate::Schema) differ. If it was a request, its
     /// caller has received a [`CodecError`](crate::CallErrorKind::CodecError).
+    #[error("the message cannot be read: {error}")]
     Unreadable {
         /// The sender.
         from: MemberId,
@@ -51,18 +53,6 @@ pub enum Loss {
         error: CodecError,
     },
 }
-
-impl fmt::Display for Loss {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Missed { count: 1, .. } => f.write_str("1 message was lost"),
-            Self::Missed { count, .. } => write!(f, "{count} messages were lost"),
-            Self::Unreadable { error, .. } => write!(f, "the message cannot be read: {error}"),
-        }
-    }
-}
-
-impl core::error::Error for Loss {}
 
 impl Delivery {
     /// Replaces the body of a message, and returns the old one. Other items have an empty one.
@@ -433,18 +423,9 @@ impl FromStr for TraceContext {
 }
 
 /// The error when parsing a [`TraceContext`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("invalid traceparent: expected one like 00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01")]
 pub struct InvalidTrace(());
-
-impl fmt::Display for InvalidTrace {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(
-            "invalid traceparent: expected one like 00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01",
-        )
-    }
-}
-
-impl core::error::Error for InvalidTrace {}
 
 #[cfg(test)]
 mod tests {

@@ -2,7 +2,6 @@
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
-use core::fmt;
 
 use swim_codec::limits::{CHANNEL_NAME_MAX, REGISTER_KEY_MAX, REGISTER_VALUE_MAX};
 
@@ -244,37 +243,52 @@ impl Sizes {
 }
 
 /// Error of a write to a register or a state channel. Nothing has changed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum RegisterError {
     /// The key is empty.
+    #[error("key must have at least 1 byte")]
     EmptyKey,
     /// The key is longer than [`REGISTER_KEY_MAX`] bytes.
+    #[error("key must have at most {REGISTER_KEY_MAX} bytes, this one has {len}")]
     KeyTooLong {
         /// Length in bytes.
         len: usize,
     },
     /// The value is longer than [`REGISTER_VALUE_MAX`] bytes.
+    #[error("value must have at most {REGISTER_VALUE_MAX} bytes, this one has {len}")]
     ValueTooLong {
         /// Length in bytes.
         len: usize,
     },
     /// The node would have more than [`REGISTERS_MAX`] registers, or more than [`REGISTER_BYTES_MAX`] bytes of keys and
     /// values.
+    #[error(
+        "a member has at most {REGISTERS_MAX} registers of {REGISTER_BYTES_MAX} bytes in sum, keys included"
+    )]
     Full,
     /// The node is leaving or has left.
+    #[error("the node is leaving")]
     Leaving,
     /// The key is reserved for messaging.
+    #[error("this key is for the protocol itself: choose another one")]
     Reserved,
     /// The member has reached the limit of 504 topics.
+    #[error(
+        "a member reads and serves at most 504 topics: a name that ends in / stands for all topics below it"
+    )]
     TooManyTopics,
     /// The name of a state channel is empty, or longer than [`CHANNEL_NAME_MAX`] bytes.
+    #[error("the name of a state channel must have 1 to {CHANNEL_NAME_MAX} bytes, this one has {len}")]
     InvalidChannel {
         /// Length in bytes.
         len: usize,
     },
     /// The cluster has [`CHANNELS_MAX`] state channels, or four times as many with those that were removed within
     /// [`tombstone`](crate::Config::tombstone). Channels that have a value can still be written.
+    #[error("a cluster has at most {CHANNELS_MAX} state channels, and {} with the recently removed ones: reuse a \
+                 name, or use key-values",
+                4 * CHANNELS_MAX)]
     TooManyChannels,
 }
 
@@ -287,44 +301,6 @@ pub(crate) fn validate(key: &str, value: Option<&[u8]>) -> Result<(), RegisterEr
         _ => Ok(()),
     }
 }
-
-impl fmt::Display for RegisterError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::EmptyKey => write!(f, "key must have at least 1 byte"),
-            Self::KeyTooLong { len } => {
-                write!(f, "key must have at most {REGISTER_KEY_MAX} bytes, this one has {len}")
-            }
-            Self::ValueTooLong { len } => {
-                write!(f, "value must have at most {REGISTER_VALUE_MAX} bytes, this one has {len}")
-            }
-            Self::Full => write!(
-                f,
-                "a member has at most {REGISTERS_MAX} registers of {REGISTER_BYTES_MAX} bytes in sum, keys included"
-            ),
-            Self::Leaving => write!(f, "the node is leaving"),
-            Self::Reserved => write!(f, "this key is for the protocol itself: choose another one"),
-            Self::InvalidChannel { len } => {
-                write!(
-                    f,
-                    "the name of a state channel must have 1 to {CHANNEL_NAME_MAX} bytes, this one has {len}"
-                )
-            }
-            Self::TooManyChannels => write!(
-                f,
-                "a cluster has at most {CHANNELS_MAX} state channels, and {} with the recently removed ones: reuse a \
-                 name, or use key-values",
-                4 * CHANNELS_MAX
-            ),
-            Self::TooManyTopics => write!(
-                f,
-                "a member reads and serves at most 504 topics: a name that ends in / stands for all topics below it"
-            ),
-        }
-    }
-}
-
-impl core::error::Error for RegisterError {}
 
 /// The register with the version of a member's key-values. Its changes are no events, so that they wake no program.
 pub(crate) const STORE: &str = "talk/store";

@@ -89,7 +89,8 @@ pub struct AcceptedLink {
 }
 
 /// Error for an invalid frame on a link. The stream must be aborted.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("invalid frame on a link")]
 pub struct BrokenLink;
 
 impl Link {
@@ -381,11 +382,3 @@ impl fmt::Debug for AcceptedLink {
         f.debug_struct("AcceptedLink").field("link", &self.link).finish_non_exhaustive()
     }
 }
-
-impl fmt::Display for BrokenLink {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("invalid frame on a link")
-    }
-}
-
-impl core::error::Error for BrokenLink {}

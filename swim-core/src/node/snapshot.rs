@@ -2,7 +2,6 @@
 
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
-use core::fmt;
 
 use swim_codec::{
     AddrRef, ChannelRecord, Claim, Epoch, Keyring, MemberId, Name, Origin, Proof, Record, Snapshot,
@@ -336,20 +335,26 @@ fn known_addrs<'a>(snapshot: &Snapshot<'a>) -> impl Iterator<Item = AddrRef<'a>>
 }
 
 /// Error of [`Node::restore`]. Except after [`Config`](Self::Config), start without the snapshot, with [`Node::new`].
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum RestoreError {
     /// The data is damaged, not a snapshot, or of another version.
+    #[error("{0}; start empty")]
     Unreadable(SnapshotError),
     /// The snapshot is of a member of another cluster.
+    #[error("the snapshot is of another cluster; start empty")]
     ForeignCluster,
     /// The snapshot is of a member with another name.
+    #[error("the snapshot is of a member with another name; start empty")]
     ForeignName,
     /// The snapshot has the largest epoch, [`Epoch::MAX`].
+    #[error("the snapshot is of epoch {}, and there is none after it; start empty", Epoch::MAX)]
     NoEpochLeft,
     /// The node's own registers in the snapshot exceed the limits.
+    #[error("the registers of the snapshot: {0}; start empty")]
     Registers(RegisterError),
     /// The settings are invalid. [`Node::new`] would reject them, too.
+    #[error("{0}")]
     Config(ConfigError),
 }
 
@@ -370,20 +375,3 @@ impl From<ConfigError> for RestoreError {
         Self::Config(error)
     }
 }
-
-impl fmt::Display for RestoreError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Unreadable(error) => write!(f, "{error}; start empty"),
-            Self::ForeignCluster => f.write_str("the snapshot is of another cluster; start empty"),
-            Self::ForeignName => f.write_str("the snapshot is of a member with another name; start empty"),
-            Self::NoEpochLeft => {
-                write!(f, "the snapshot is of epoch {}, and there is none after it; start empty", Epoch::MAX)
-            }
-            Self::Registers(error) => write!(f, "the registers of the snapshot: {error}; start empty"),
-            Self::Config(error) => error.fmt(f),
-        }
-    }
-}
-
-impl core::error::Error for RestoreError {}

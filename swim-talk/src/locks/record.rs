@@ -3,7 +3,6 @@
 use alloc::format;
 use alloc::string::{String, ToString as _};
 use alloc::vec::Vec;
-use core::fmt;
 use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -35,7 +34,8 @@ pub struct VoterRecord {
 }
 
 /// The error when a voter cannot use its file. It prints the cause and the fix.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("cannot use the voter's file: {0}")]
 pub struct InvalidVoterFile(String);
 
 impl InvalidVoterFile {
@@ -45,14 +45,6 @@ impl InvalidVoterFile {
         &self.0
     }
 }
-
-impl fmt::Display for InvalidVoterFile {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "cannot use the voter's file: {}", self.0)
-    }
-}
-
-impl core::error::Error for InvalidVoterFile {}
 
 impl VoterRecord {
     /// Returns the record for a start of the voter `member`, whose file has this content or does not exist. The record

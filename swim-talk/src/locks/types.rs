@@ -220,12 +220,14 @@ pub struct LockInfo {
 }
 
 /// Locks cannot be opened, a lock was not acquired, or it was lost.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum LockError {
     /// The list of voters or the lease is invalid, for this reason.
+    #[error("{0}")]
     Settings(String),
     /// The voter's file cannot be used.
+    #[error("cannot use the lock file {path:?}: {reason}")]
     File {
         /// Path of the file.
         path: String,
@@ -233,14 +235,19 @@ pub enum LockError {
         reason: String,
     },
     /// The node has no room for the voter's topic.
+    #[error("this member cannot become a lock voter: {0}")]
     Register(RegisterError),
     /// Locks were not opened on this member.
+    #[error("this member has no lock voters; set them first")]
     NotOpen,
     /// Locks were opened on this member before.
+    #[error("locks are already open on this member; use the first handle")]
     AlreadyOpen,
     /// The name of the lock is empty, longer than 128 bytes, or has a control character.
+    #[error("the name of a lock needs 1 to {NAME_MAX} bytes without control characters")]
     InvalidName,
     /// This member or a voter has the maximum number of claims.
+    #[error("{member} has its maximum of {max} claims for locks; use fewer locks at a time")]
     TooManyClaims {
         /// Name of that member.
         member: String,
@@ -248,16 +255,19 @@ pub enum LockError {
         max: usize,
     },
     /// The wait has timed out, and another claim held the lock during it.
+    #[error("the lock is held by {by}")]
     Held {
         /// Name of that claim's member.
         by: String,
     },
     /// The wait has timed out before a majority of the voters was ready, or had decided who gets the lock.
+    #[error("{}", explain_no_majority(silent))]
     NoMajority {
         /// The voters that were not ready.
         silent: Vec<(Name, VoterState)>,
     },
     /// A voter has other settings than this member.
+    #[error("the lock voter {member} has {theirs}, and this member has {own}; make them equal")]
     Mismatch {
         /// Name of the voter.
         member: String,
@@ -267,44 +277,20 @@ pub enum LockError {
         own: LockSettings,
     },
     /// The lease has ended, so another member may hold the lock.
+    #[error("the lease has ended, so another member may hold the lock")]
     Lost,
     /// This member leaves, or has ended.
+    #[error("this member is leaving or has ended")]
     Leaving,
 }
 
-impl fmt::Display for LockError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Settings(reason) => f.write_str(reason),
-            Self::File { path, reason } => write!(f, "cannot use the lock file {path:?}: {reason}"),
-            Self::Register(error) => write!(f, "this member cannot become a lock voter: {error}"),
-            Self::NotOpen => f.write_str("this member has no lock voters; set them first"),
-            Self::AlreadyOpen => f.write_str("locks are already open on this member; use the first handle"),
-            Self::InvalidName => {
-                write!(f, "the name of a lock needs 1 to {NAME_MAX} bytes without control characters")
-            }
-            Self::TooManyClaims { member, max } => {
-                write!(f, "{member} has its maximum of {max} claims for locks; use fewer locks at a time")
-            }
-            Self::Held { by } => write!(f, "the lock is held by {by}"),
-            Self::NoMajority { silent } if silent.is_empty() => {
-                f.write_str("no majority of the lock voters has granted the lock in time")
-            }
-            Self::NoMajority { silent } => {
-                let causes: Vec<String> =
-                    silent.iter().map(|(name, state)| format!("{name} {state}")).collect();
-                write!(f, "no majority of the lock voters is ready: {}", causes.join(", "))
-            }
-            Self::Mismatch { member, theirs, own } => {
-                write!(f, "the lock voter {member} has {theirs}, and this member has {own}; make them equal")
-            }
-            Self::Lost => f.write_str("the lease has ended, so another member may hold the lock"),
-            Self::Leaving => f.write_str("this member is leaving or has ended"),
-        }
+fn explain_no_majority(silent: &[(Name, VoterState)]) -> String {
+    if silent.is_empty() {
+        return "no majority of the lock voters has granted the lock in time".into();
     }
+    let causes: Vec<String> = silent.iter().map(|(name, state)| format!("{name} {state}")).collect();
+    format!("no majority of the lock voters is ready: {}", causes.join(", "))
 }
-
-impl core::error::Error for LockError {}
 
 // With this conversion, `?` in a handler rejects the request.
 impl From<LockError> for crate::call_error::CallError {

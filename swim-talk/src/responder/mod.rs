@@ -7,7 +7,6 @@ use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::string::ToString as _;
 use alloc::vec::Vec;
-use core::fmt;
 use core::ops::Bound;
 use core::time::Duration;
 
@@ -595,26 +594,17 @@ fn reject(cx: &mut Context, to: MemberId, call: u32, why: &CallError) {
 }
 
 /// The error when answering a request.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ResponseError {
     /// The caller no longer waits, or the request was already answered.
+    #[error("the caller no longer waits, or the request was already answered")]
     Closed,
     /// The queue for the caller is full: [wait](crate::Talk::wait_to_answer), and send the part again. Only for callers
     /// that use flow control; see [`CallOptions::in_parts`](crate::CallOptions::in_parts).
+    #[error("{}", SendError::Full)]
     Full,
     /// The response cannot be sent. The request has ended, and the caller receives an error.
+    #[error("{0}")]
     Send(SendError),
 }
-
-impl fmt::Display for ResponseError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Closed => f.write_str("the caller no longer waits, or the request was already answered"),
-            Self::Full => SendError::Full.fmt(f),
-            Self::Send(error) => error.fmt(f),
-        }
-    }
-}
-
-impl core::error::Error for ResponseError {}

@@ -580,16 +580,9 @@ impl Deserializer<'static> for Tracer<'_> {
 }
 
 /// Ends an attempt: the route has ended, or cannot be followed.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
+#[error("the value is refused")]
 struct TraceError;
-
-impl fmt::Display for TraceError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("the value is refused")
-    }
-}
-
-impl core::error::Error for TraceError {}
 
 impl serde::de::Error for TraceError {
     fn custom<T: fmt::Display>(_: T) -> Self {

@@ -2,7 +2,6 @@
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
-use core::fmt;
 use core::time::Duration;
 
 use bytes::Bytes;
@@ -125,17 +124,20 @@ pub struct StoreChange {
 }
 
 /// The error when using key-values. Nothing was changed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum StoreError {
     /// The store was not opened.
+    #[error("the store of this member is not open")]
     NotOpen,
     /// A key is longer than 1 KiB.
+    #[error("the key has {len} bytes; the maximum is {KEY_MAX}")]
     KeyTooLong {
         /// Length of the key, in bytes.
         len: usize,
     },
     /// A value is longer than 1 MiB, or than [`TalkConfig::max_message`](crate::TalkConfig::max_message) allows.
+    #[error("the value has {len} bytes; the maximum is {max}")]
     ValueTooLong {
         /// Length of the value, in bytes.
         len: usize,
@@ -143,42 +145,26 @@ pub enum StoreError {
         max: usize,
     },
     /// The values would exceed [`StoreConfig::max_bytes`].
+    #[error("the store is full: its values have {max} bytes at most (`StoreConfig::max_bytes`)")]
     Full {
         /// Maximum size of all values, in bytes.
         max: usize,
     },
     /// The node has no room for another register, or leaves the cluster.
+    #[error("cannot publish the state of the store: {0}")]
     Register(RegisterError),
     /// The values of another member are not copied, because they exceed a limit of [`StoreConfig`].
+    #[error(
+        "the key-values of a member exceed a limit and are not copied: raise `max_bytes` or `max_total_bytes`"
+    )]
     Refused {
         /// Owner of the values.
         member: MemberId,
     },
     /// No seed has responded, so the values of other members are unknown.
+    #[error("no seed has responded, so the key-values of other members are unknown: `joined` says why")]
     NotJoined,
 }
-
-impl fmt::Display for StoreError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::NotOpen => f.write_str("the store of this member is not open"),
-            Self::KeyTooLong { len } => write!(f, "the key has {len} bytes; the maximum is {KEY_MAX}"),
-            Self::ValueTooLong { len, max } => write!(f, "the value has {len} bytes; the maximum is {max}"),
-            Self::Full { max } => {
-                write!(f, "the store is full: its values have {max} bytes at most (`StoreConfig::max_bytes`)")
-            }
-            Self::Refused { .. } => f.write_str(
-                "the key-values of a member exceed a limit and are not copied: raise `max_bytes` or `max_total_bytes`",
-            ),
-            Self::NotJoined => f.write_str(
-                "no seed has responded, so the key-values of other members are unknown: `joined` says why",
-            ),
-            Self::Register(error) => write!(f, "cannot publish the state of the store: {error}"),
-        }
-    }
-}
-
-impl core::error::Error for StoreError {}
 
 /// How current the copy of a member's key-values is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
