@@ -126,7 +126,7 @@ pub(crate) fn parse_own(text: &str, default_port: u16) -> Result<Endpoint, Strin
     let endpoint = parse_endpoint(text, default_port)?;
     match &endpoint {
         Endpoint::Host(host) => reject_interface(host).map(|()| endpoint),
-        Endpoint::Unix(_) => Ok(endpoint),
+        _ => Ok(endpoint),
     }
 }
 

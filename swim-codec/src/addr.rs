@@ -11,6 +11,7 @@ use crate::limits::UNIX_ADDR_MAX;
 /// Cloning never allocates. Compare only canonical addresses: those created by [`From`], decoded from a message, or
 /// returned by [`canonical`](Self::canonical). They have no flow label, and no IPv4 address mapped into IPv6.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[non_exhaustive]
 pub enum Addr {
     /// A UDP socket and a TCP listener on the same address and port.
     Ip(SocketAddr),

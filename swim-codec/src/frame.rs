@@ -158,6 +158,7 @@ fn take<const N: usize>(bytes: &mut &[u8]) -> Result<[u8; N], OpenError> {
 
 /// The error when opening a frame. The content of such a frame must not be used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, thiserror::Error)]
+#[non_exhaustive]
 pub enum OpenError {
     /// The frame is shorter than a header and a tag.
     #[error("too short for a frame")]

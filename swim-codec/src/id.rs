@@ -86,6 +86,7 @@ impl fmt::Debug for Name {
 
 /// The error when creating a [`Name`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
 pub enum InvalidName {
     /// The name is empty.
     #[error("a name has 1 to {NAME_MAX} bytes, this one is empty")]

@@ -15,6 +15,7 @@ use crate::seal::{Cipher, SUBKEY_LEN, Scope};
 
 /// A cipher suite. Each key belongs to one; to change the suite of a cluster, change its key.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[non_exhaustive]
 pub enum Suite {
     /// HMAC-SHA256, truncated to 16 bytes. Authenticates, but does not encrypt.
     #[default]
@@ -260,6 +261,7 @@ impl FromStr for Key {
 
 /// The error when parsing a [`Key`]. It quotes nothing of the text, which may be a secret.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum InvalidKey {
     /// There are not 64 digits, but this many characters.
     Length(usize),

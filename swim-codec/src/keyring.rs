@@ -324,6 +324,7 @@ impl fmt::Debug for Keyring {
 
 /// The error when changing the keys of a [`Keyring`], which then stays unchanged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
 pub enum KeyringError {
     /// The keyring is plain. Replace it with one that has a key.
     #[error("a plain keyring has no keys to change")]
@@ -355,6 +356,7 @@ pub enum KeyringError {
 /// clock, even if the change is not complete. [`Keyring::advance`] limits that time to [`PLAIN_MAX`] from its first
 /// call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[non_exhaustive]
 pub enum Mode {
     /// Sends plain frames, and accepts plain and sealed ones.
     SendPlain {

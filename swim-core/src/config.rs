@@ -33,6 +33,7 @@ pub(crate) fn validate_addr(addr: &Addr) -> Result<(), ConfigError> {
         Addr::Ip(ip) => !ip.ip().is_unspecified() && ip.port() != 0,
         Addr::UnixPath(path) => Addr::unix_path(path).is_ok(),
         Addr::UnixAbstract(name) => Addr::unix_abstract(name).is_ok(),
+        _ => false,
     };
     if is_usable { Ok(()) } else { Err(ConfigError::UnusableAddress) }
 }
@@ -424,6 +425,7 @@ pub enum ConfigError {
 
 /// Limit of a range.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum Bound {
     /// A duration.
     Time(Duration),

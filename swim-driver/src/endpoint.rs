@@ -18,6 +18,7 @@ pub(crate) const PORT: u16 = 7946;
 /// The endpoint of a member: `10.0.0.1:7946`, `[::1]:7946`, `db-1:7946`, `unix:/run/swim.sock`, or `unix:@swim` for a
 /// Unix socket without a file. It prints in the same form.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[non_exhaustive]
 pub enum Endpoint {
     /// A host and a port.
     Host(HostPort),

@@ -184,7 +184,7 @@ pub(crate) fn bind_datagrams(
                 let ip = socket.local_addr()?.as_socket();
                 ip.map(Addr::from).ok_or(io::ErrorKind::AddrNotAvailable)?
             }
-            Addr::UnixPath(_) | Addr::UnixAbstract(_) => addr.clone(),
+            _ => addr.clone(),
         };
         Ok((socket, file, local_addr))
     };
@@ -209,7 +209,7 @@ pub(crate) fn open(addr: &Addr, kind: Type, mode: Option<u32>) -> io::Result<(So
     }
     let file = match addr {
         Addr::UnixPath(path) => Some(SocketFile::bind(&socket, path, mode)?),
-        Addr::Ip(_) | Addr::UnixAbstract(_) => {
+        _ => {
             socket.bind(&to_system(addr, domain)?)?;
             None
         }
@@ -247,6 +247,7 @@ pub(crate) fn listener_of(addr: &Addr) -> io::Result<Addr> {
         }
         Addr::UnixPath(path) => Addr::unix_path(&with_suffix(path)),
         Addr::UnixAbstract(name) => Addr::unix_abstract(&with_suffix(name)),
+        _ => return Err(io::ErrorKind::Unsupported.into()),
     };
     listener.map_err(|_| io::ErrorKind::InvalidFilename.into())
 }
@@ -264,6 +265,7 @@ pub(crate) fn to_system(addr: &Addr, domain: Domain) -> io::Result<SockAddr> {
         Addr::Ip(ip) => Ok((*ip).into()),
         Addr::UnixPath(path) => system::path_addr(path),
         Addr::UnixAbstract(name) => system::abstract_addr(name),
+        _ => Err(io::ErrorKind::Unsupported.into()),
     }
 }
 

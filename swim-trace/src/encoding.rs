@@ -110,6 +110,7 @@ pub(crate) mod addr {
             Addr::Ip(SocketAddr::V6(v6)) => Encoding::V6(v6.ip().octets(), v6.port(), v6.scope_id()),
             Addr::UnixPath(path) => Encoding::UnixPath(Cow::Borrowed(path)),
             Addr::UnixAbstract(name) => Encoding::UnixAbstract(Cow::Borrowed(name)),
+            _ => return Err(serde::ser::Error::custom("a trace cannot record this kind of address")),
         };
         encoding.serialize(serializer)
     }

@@ -118,15 +118,13 @@ impl Header {
 pub(crate) enum Keys {
     None,
     Some {
-        #[serde(with = "ModeEncoding")]
-        mode: Mode,
+        mode: ModeEncoding,
         /// Fingerprint of each key, first the one that seals frames.
         fingerprints: Vec<String>,
     },
     /// A keyring with an identity.
     Identified {
-        #[serde(with = "ModeEncoding")]
-        mode: Mode,
+        mode: ModeEncoding,
         fingerprints: Vec<String>,
         /// Time at which the identity was issued, in milliseconds since 1970.
         issued: u64,
@@ -142,7 +140,7 @@ pub(crate) struct Secrets<'a> {
 
 impl Keys {
     pub(crate) fn of(keyring: &Keyring) -> Self {
-        let Some(mode) = keyring.mode() else { return Self::None };
+        let Some(mode) = keyring.mode().map(ModeEncoding::from) else { return Self::None };
         let fingerprints = keyring.keys().map(|key| key.fingerprint().to_string()).collect();
         match keyring.identity().map(Identity::issued) {
             Some(issued) => {
@@ -169,14 +167,14 @@ impl Keys {
     }
 }
 
-fn with_keys(keys: &[Key], mode: Mode, fingerprints: &[String]) -> Result<Keyring, ReplayError> {
+fn with_keys(keys: &[Key], mode: ModeEncoding, fingerprints: &[String]) -> Result<Keyring, ReplayError> {
     let find = |fingerprint: &String| {
         let key = keys.iter().find(|key| key.fingerprint().to_string() == *fingerprint).cloned();
         key.ok_or_else(|| ReplayError::NoKey(fingerprint.clone()))
     };
     let mut found = fingerprints.iter().map(find);
     let Some(sealing) = found.next() else { return Ok(Keyring::plain()) };
-    let mut keyring = Keyring::with_mode(sealing?, mode);
+    let mut keyring = Keyring::with_mode(sealing?, mode.into());
     for key in found {
         // Cannot fail: all keys were installed in the recorded keyring.
         let _ = keyring.install(key?);
@@ -184,12 +182,31 @@ fn with_keys(keys: &[Key], mode: Mode, fingerprints: &[String]) -> Result<Keyrin
     Ok(keyring)
 }
 
-#[derive(Serialize, Deserialize)]
-#[serde(remote = "Mode")]
-enum ModeEncoding {
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum ModeEncoding {
     SendPlain { until: u64 },
     AcceptPlain { until: u64 },
     Strict,
+}
+
+impl From<Mode> for ModeEncoding {
+    fn from(mode: Mode) -> Self {
+        match mode {
+            Mode::SendPlain { until } => Self::SendPlain { until },
+            Mode::AcceptPlain { until } => Self::AcceptPlain { until },
+            _ => Self::Strict,
+        }
+    }
+}
+
+impl From<ModeEncoding> for Mode {
+    fn from(mode: ModeEncoding) -> Self {
+        match mode {
+            ModeEncoding::SendPlain { until } => Self::SendPlain { until },
+            ModeEncoding::AcceptPlain { until } => Self::AcceptPlain { until },
+            ModeEncoding::Strict => Self::Strict,
+        }
+    }
 }
 
 #[cfg(test)]

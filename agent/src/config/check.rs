@@ -221,7 +221,7 @@ pub(crate) fn describe(keyring: &Keyring) -> String {
     match keyring.mode() {
         Some(Mode::SendPlain { .. }) => format!("not sealed yet, but accepts key {key}{identity}"),
         Some(Mode::AcceptPlain { .. }) => format!("sealed with key {key}, plain frames accepted{identity}"),
-        Some(Mode::Strict) | None => format!("sealed with key {key}{identity}"),
+        _ => format!("sealed with key {key}{identity}"),
     }
 }
 

@@ -227,7 +227,7 @@ fn range(setting: &Setting) -> String {
                 Err(ConfigError::Below { min: bound, .. } | ConfigError::Above { max: bound, .. }) => {
                     Some(match bound {
                         Bound::Time(time) => format_duration(time),
-                        Bound::Count(count) => count.to_string(),
+                        count => count.to_string(),
                     })
                 }
                 _ => None,

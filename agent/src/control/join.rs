@@ -59,6 +59,7 @@ fn resolve(members: &[String]) -> Result<(Vec<Vec<Addr>>, Vec<String>), String> 
                 Ok(addrs) => found.push(addrs.map(Addr::from).collect()),
                 Err(error) => failures.push(format!("{member}: {error}")),
             },
+            _ => failures.push(format!("{member}: unsupported kind of address")),
         }
     }
     Ok((found, failures))

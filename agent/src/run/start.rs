@@ -245,6 +245,12 @@ impl AddressResolver<'_> {
             let addr = match endpoint {
                 Endpoint::Host(host) => self.resolve(host, None)?.into(),
                 Endpoint::Unix(addr) => addr.clone(),
+                _ => {
+                    return Err(Problem::failed(format!(
+                        "cannot bind {endpoint}: unsupported kind of address"
+                    ))
+                    .into());
+                }
             };
             let bind = |addr| match self.settings.socket_mode {
                 Some(mode) => Sockets::bind_with_mode(addr, mode),

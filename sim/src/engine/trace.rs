@@ -151,6 +151,7 @@ impl Trace {
                 self.tag(2);
                 self.bytes(name);
             }
+            other => self.bytes(other.to_string().as_bytes()),
         }
     }
 

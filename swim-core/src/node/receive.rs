@@ -306,12 +306,12 @@ impl Node {
             OpenError::TooShort => DropReason::TooShort,
             OpenError::BadMagic => DropReason::BadMagic,
             OpenError::UnknownVersion | OpenError::UnknownSeal => DropReason::UnknownVersion,
-            OpenError::BadSequence => DropReason::Malformed,
             OpenError::ForeignCluster => DropReason::ForeignCluster,
             OpenError::PlainRefused => DropReason::PlainRefused,
             OpenError::SealedRefused => DropReason::SealedRefused,
             OpenError::UnknownKey(_) => DropReason::UnknownKey,
             OpenError::BadTag => DropReason::BadTag,
+            _ => DropReason::Malformed,
         }
     }
 

@@ -209,6 +209,7 @@ pub(super) fn address_for(domain: Domain, addr: &Addr) -> Result<SocketAddrAny, 
         Addr::Ip(ip) => Ok((*ip).into()),
         Addr::UnixPath(path) => system::path_name(path),
         Addr::UnixAbstract(name) => system::abstract_name(name),
+        _ => Err(Errno::AFNOSUPPORT),
     }
 }
 

@@ -212,9 +212,9 @@ mod server {
     /// Returns `false` if that cannot be determined.
     pub(crate) fn is_closed(addr: &Addr) -> bool {
         let addr = match addr {
-            Addr::Ip(_) => return false,
             Addr::UnixPath(path) => path_addr(path),
             Addr::UnixAbstract(name) => abstract_addr(name),
+            _ => return false,
         };
         let connected = addr.and_then(|addr| socket(Domain::UNIX, Type::DGRAM)?.connect(&addr));
         connected.is_err_and(|error| {

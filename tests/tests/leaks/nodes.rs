@@ -56,6 +56,7 @@ fn connect(to: &Addr) -> OwnedFd {
         Addr::Ip(ip) => return TcpStream::connect(ip).unwrap().into(),
         Addr::UnixPath(path) => SocketAddr::from_pathname(str::from_utf8(&listener(path)).unwrap()),
         Addr::UnixAbstract(name) => SocketAddr::from_abstract_name(listener(name)),
+        _ => unreachable!("the tests use no other addresses"),
     };
     UnixStream::connect_addr(&unix.unwrap()).unwrap().into()
 }

@@ -43,7 +43,7 @@ fn of_std(addr: &Addr) -> SocketAddr {
     match addr {
         Addr::UnixPath(path) => SocketAddr::from_pathname(std::str::from_utf8(path).unwrap()).unwrap(),
         Addr::UnixAbstract(name) => SocketAddr::from_abstract_name(name).unwrap(),
-        Addr::Ip(_) => unreachable!("these are Unix sockets"),
+        _ => unreachable!("these are Unix sockets"),
     }
 }
 
