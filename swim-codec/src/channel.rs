@@ -1,6 +1,4 @@
 //! Messages about state channels: values that belong to the cluster, and that any member may write.
-//!
-//! Members of earlier releases skip them.
 
 use crate::frame::FrameWriter;
 use crate::limits::{CHANNEL_NAME_MAX, NAME_MAX, REGISTER_VALUE_MAX};

@@ -61,12 +61,6 @@ impl Header {
     pub fn is_of_pair(frame: &[u8]) -> bool {
         frame.get(SEAL_AT).is_some_and(|seal| seal & PAIR != 0)
     }
-
-    /// Returns the cluster in the header of a frame, like [`claimed_sender`](Self::claimed_sender).
-    #[must_use]
-    pub fn claimed_cluster(frame: &[u8]) -> Option<ClusterId> {
-        Envelope::read(frame).ok().map(|envelope| envelope.header.cluster)
-    }
 }
 
 /// A frame with a valid tag, returned by [`Keyring::open`](crate::Keyring::open).

@@ -1,6 +1,4 @@
 //! Messages with which a member that has not joined yet says so in its response to a join.
-//!
-//! Members of earlier releases skip them.
 
 use crate::addr::AddrRef;
 use crate::frame::FrameWriter;

@@ -1,6 +1,4 @@
 //! Messages with which members learn at once that a process has ended.
-//!
-//! Members of earlier releases skip them.
 
 use crate::frame::FrameWriter;
 use crate::id::MemberId;

@@ -134,7 +134,7 @@ pub struct Config {
     ///
     /// It replaces the minimum duration of a suspicion. With `None`, as in all presets, that grows with the cluster.
     ///
-    /// Each node goes by its own value. It accepts the verdict of a member with a shorter one, or of an earlier release,
+    /// Each node goes by its own value. It accepts the verdict of a member with a shorter one
     /// at most three probe intervals early.
     #[cfg_attr(feature = "serde", serde(deserialize_with = "readable::optional_duration"))]
     pub tolerated_pause: Option<Duration>,

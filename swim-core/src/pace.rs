@@ -32,7 +32,7 @@
 //! * While gossip is saturated, no regular round can be thin, so each urgent update adds up to twelve short datagrams per member.
 //!   Two such updates per second then nearly double the datagrams, but add few bytes.
 //! * A node that has just started needs three changes of each value to classify it. Until then, it may forward urgent updates
-//!   a gossip interval late. Members up to 0.7 always do, and members before 0.7 have no early rounds.
+//!   a gossip interval late.
 //! * The budget does not grow with the cluster. It covers a deployment that replaces 10 % of 64 members per minute.
 
 use core::time::Duration;

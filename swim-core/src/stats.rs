@@ -4,7 +4,7 @@ use alloc::vec::Vec;
 use core::fmt;
 use core::time::Duration;
 
-use swim_codec::{Addr, ClusterId};
+use swim_codec::Addr;
 
 /// Counters since the start of a node. They saturate.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -47,8 +47,6 @@ pub struct Stats {
     pub records_sent: u64,
     /// Table exchanges over a stream that were completed, in either role.
     pub syncs: u64,
-    /// Cluster in the header of the last frame of another cluster.
-    pub foreign_cluster: Option<ClusterId>,
     dropped: Dropped,
     /// Source of the last dropped datagram, for reasons that a change at the sender can resolve.
     sources: Vec<(DropReason, Addr)>,

@@ -143,7 +143,7 @@ impl<S> Builder<S> {
     /// Sets a register, like [`Handle::set`], before the member joins. Others learn of both from the same datagram.
     ///
     /// A register follows a few gossip intervals later if it does not fit beside the others, as when many members start
-    /// at once, or if a member of a release before 0.4 relays it. [`Handle::changes`] with a condition waits for it.
+    /// at once. [`Handle::changes`] with a condition waits for it.
     #[doc(alias = "tag")]
     pub fn set(mut self, key: &str, value: impl AsRef<[u8]>) -> Self {
         self.registers.push((key.into(), value.as_ref().into()));

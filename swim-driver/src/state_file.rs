@@ -272,7 +272,7 @@ impl StateFile {
             .map_err(|error| StateError::Write(self.file.clone(), error))
     }
 
-    /// Removes the registers that belong to one run. Earlier releases saved them, and would restore them.
+    /// Removes the registers that belong to one run. It also runs on what is read, because a stored file can have them.
     fn for_next_run(&self, snapshot: &[u8]) -> Option<Vec<u8>> {
         let snapshot = Snapshot::open(snapshot).ok()?;
         copy_snapshot(&snapshot, &snapshot.origin, |record| match record {

@@ -1,6 +1,4 @@
 //! A member can crash, restart or outlive its test at any moment, whatever its tasks wait for.
-//!
-//! These programs use only the interface of 0.5.0, and pass with that release.
 
 use std::cell::RefCell;
 use std::future::pending;

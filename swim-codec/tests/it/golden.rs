@@ -37,7 +37,7 @@ fn frames_match_the_golden_file() {
         assert_eq!(
             fs::read_to_string(FRAMES).unwrap(),
             current,
-            "members of earlier releases cannot read changed frames"
+            "running members cannot read changed frames"
         );
     }
 }

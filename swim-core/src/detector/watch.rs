@@ -139,7 +139,7 @@ impl Watches {
             _ if !self.is_wanted(cx) => &[],
             Path::Direct => &[WatchMessage::Watch],
             Path::Doubtful { forwarded: FORWARDED_MAX } => &[],
-            // Not yet. A dialer of 0.5 reads only the first message, and its watch is closed at once.
+            // Not yet, so the dialer tries again soon.
             Path::Doubtful { .. } => &[WatchMessage::Watch, WatchMessage::Unwatch],
         }
     }

@@ -296,9 +296,6 @@ impl Node {
         if error == OpenError::UnknownSeal && header.is_some_and(|header| Header::is_of_pair(header)) {
             return DropReason::Unmet;
         }
-        if error == OpenError::ForeignCluster {
-            self.cx.stats.foreign_cluster = header.and_then(|header| Header::claimed_cluster(header));
-        }
         if let Some(mismatch) = header.and_then(|header| KeyMismatch::of(error, header)) {
             self.report_mismatch(mismatch);
         }

@@ -20,7 +20,7 @@
 //! * Once a member has responded, a node waits for its own lookups only in its first two probe timeouts. Seeds that have found each
 //!   other would otherwise all wait for a name server that does not respond.
 //! * A search tries [`ADDRESSES_MAX`] addresses besides the attempts that were open at its start, and ends with the time for a join.
-//! * A member of an earlier release sends no referrals. Neither does one that is reached only by datagrams.
+//! * A member that is reached only by datagrams sends no referrals.
 //!
 //! Known limit: a join can take its whole time if the seeds that a member finds by name have joined it first, and another name
 //! does not resolve.

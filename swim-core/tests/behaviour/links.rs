@@ -102,7 +102,6 @@ fn a_link_carries_frames_in_both_directions() {
     }
 }
 
-/// Earlier releases fill their frames.
 #[test]
 fn a_link_accepts_longer_frames_than_it_writes() {
     let mut pair = linked_pair([keyring(), keyring()]);

@@ -133,7 +133,7 @@ fn a_frame_length_out_of_bounds_ends_the_stream_before_the_frame_is_read() {
     }
 }
 
-/// Releases up to 0.3 send this probe to each seed that does not respond in time.
+/// The agent sends this probe to an address that has not responded.
 #[test]
 fn a_probe_for_an_agent_of_serf_ends_the_stream_and_is_not_counted() {
     let (mut lab, _) = accepted();

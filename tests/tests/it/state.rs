@@ -124,7 +124,7 @@ async fn internal_registers_and_those_of_the_builder_belong_to_one_run() {
         .0;
     alice.set("role", "primary").expect("a register");
     let _store = alice.store_with(Default::default(), adapter_tokio::talk::StoreWrite::new().set("a", "b"));
-    // Release 0.4 saved all of them.
+    // A stored file can have all of them.
     let complete = alice.with_node(swim_core::Node::snapshot);
     let is_register = |record: &Record<'_>| matches!(record, Record::Register(_));
     assert!(Snapshot::open(&complete).expect("a snapshot").records().filter(is_register).count() > 3);

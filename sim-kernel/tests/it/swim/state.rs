@@ -38,8 +38,8 @@ fn run<F: Future<Output = ()> + 'static>(sim: &Sim, program: fn() -> F) -> sim_k
     host
 }
 
-/// Locks the state as release 0.5 does. Returns `None` if it is in use.
-fn lock_as_earlier_release(name: &str) -> Option<File> {
+/// Locks the state with `flock`, as another program can. Returns `None` if it is in use.
+fn lock_with_flock(name: &str) -> Option<File> {
     fs::create_dir_all("/var/tmp/swim").unwrap();
     let mut file = File::options().write(true).create(true).truncate(false).open(LOCK_FILE).unwrap();
     // SAFETY: the descriptor is open.
@@ -58,7 +58,7 @@ async fn restart_at_once(end: fn(Handle<Talk>) -> Option<Handle<Talk>>) {
     for run in 0..4 {
         let alice = start(STATE_FILE).unwrap();
         assert_eq!(role(&alice), expected);
-        assert!(lock_as_earlier_release("bob").is_none(), "run {run} has no lock");
+        assert!(lock_with_flock("bob").is_none(), "run {run} has no lock");
         // A member that knows another one needs its runtime to leave.
         alice.timeout(60 * SECOND, alice.wait_for(|members| members.len() == 2)).await.unwrap();
         alice.set("role", run.to_string()).unwrap();
@@ -105,7 +105,7 @@ fn a_change_right_before_the_end_of_main_is_saved() {
 fn a_state_is_refused_while_it_is_locked_under_the_same_name_and_process_id() {
     sim_kernel::run(0, |sim| {
         run(sim, || async {
-            let _other = lock_as_earlier_release("alice").unwrap();
+            let _other = lock_with_flock("alice").unwrap();
             let started = Instant::now();
             let error = start(STATE_FILE).expect_err("the state is in use").to_string();
             assert!(error.contains(&format!("in use by alice (process {})", process::id())), "{error}");
@@ -117,7 +117,7 @@ fn a_state_is_refused_while_it_is_locked_under_the_same_name_and_process_id() {
 
 /// Locks the state like a process that needs another second to exit.
 fn lock_for_a_second() {
-    let lock = lock_as_earlier_release("bob").unwrap();
+    let lock = lock_with_flock("bob").unwrap();
     thread::spawn(move || {
         sleep(SECOND);
         drop(lock);
@@ -130,7 +130,7 @@ fn a_program_waits_a_moment_for_the_lock() {
         run(sim, || async {
             lock_for_a_second();
             let _alice = start(STATE_FILE).unwrap();
-            assert!(lock_as_earlier_release("bob").is_none());
+            assert!(lock_with_flock("bob").is_none());
         });
     });
 }
@@ -157,7 +157,7 @@ fn a_member_that_started_on_a_full_disk_takes_the_lock_before_it_writes() {
             let _alice = builder.state_file(STATE_FILE).spawn().unwrap();
             assert!(!fs::exists(STATE_FILE).unwrap());
             sleep(5 * SECOND);
-            assert!(fs::exists(STATE_FILE).unwrap() && lock_as_earlier_release("bob").is_none());
+            assert!(fs::exists(STATE_FILE).unwrap() && lock_with_flock("bob").is_none());
         });
         host.set_free_space(0);
         sleep(2 * SECOND);
