@@ -1,30 +1,18 @@
-//! Programs that were written for release 0.5.0, and that 0.6.0 broke.
-//!
-//! This file uses only what 0.5.0 offers, and nothing of its neighbours: `.ci/run earlier` also runs it with that release.
+//! Which members and handlers a message reaches.
 
 use std::cell::RefCell;
 use std::future::pending;
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::time::Duration;
+use std::sync::{Arc, Mutex};
 
-use adapter_sim::talk::{Bytes, CallErrorKind, Dest, Raw, SubscribeOptions, Topic, TypedDelivery};
+use adapter_sim::talk::{CallErrorKind, Dest, OwnedDest, SubscribeOptions, Topic, TypedDelivery};
 use adapter_sim::{Cluster, Member};
 
-const SECOND: Duration = Duration::from_secs(1);
+use crate::{SECOND, for_each_seed, kept};
+
 const BOOK: Topic<u32, ()> = Topic::new("orders/book");
 const NEWS: Topic<u32> = Topic::new("news");
-
-/// Returns a value for programs to write and their test to read.
-fn kept<T: Default>() -> &'static T {
-    Box::leak(Box::default())
-}
-
-fn for_each_seed(test: impl Fn(Cluster)) {
-    for seed in depth::cases(0..3) {
-        println!("seed {seed}");
-        test(Cluster::new(seed));
-    }
-}
+const WORK: Topic<u32, ()> = Topic::new("work");
 
 /// Starts a member that records the values on these topics.
 fn reader(cluster: &mut Cluster, name: &str, topic: &'static str) -> &'static RefCell<Vec<u32>> {
@@ -70,36 +58,53 @@ fn a_handler_that_publishes_on_its_own_topic_runs_once() {
     });
 }
 
-/// Publishes 1 MB on `job/part` and a byte on `job/done`. Returns the lengths that one subscription reads.
-fn lengths_read(mut cluster: Cluster, topics: &'static [&'static str]) -> Vec<usize> {
-    type Job = Topic<Bytes, (), Raw>;
-    let lengths = kept::<RefCell<Vec<usize>>>();
-    cluster.spawn("reader", move |cluster| async move {
-        let topics: Vec<Job> = topics.iter().map(|name| Job::new(name)).collect();
-        let mut inbox = cluster.subscribe(&topics.iter().collect::<Vec<_>>(), SubscribeOptions::new())?;
-        while let Some(TypedDelivery::Message { value, .. }) = inbox.next().await {
-            lengths.borrow_mut().push(value.len());
-        }
-        Ok(())
+#[test]
+fn a_tell_to_any_destination_runs_the_handler_also_if_it_is_sent_before_the_join() {
+    for_each_seed(|mut cluster| {
+        let jobs = kept::<Mutex<Vec<u32>>>();
+        cluster.spawn("worker", move |cluster| async move {
+            cluster.serve(&WORK, 1, move |job, _| async move {
+                jobs.lock().unwrap().push(job);
+                Ok(())
+            })?;
+            pending().await
+        });
+        cluster.run_for(SECOND);
+        cluster.spawn("script", |cluster| async move {
+            let everybody = OwnedDest::Where(Arc::new(|_| true));
+            for first in [0, 10] {
+                let all = [Dest::Any, Dest::All, Dest::All, Dest::named("worker"), everybody.dest()];
+                for (job, to) in (first..).zip(all) {
+                    cluster.tell(to, &WORK, &job)?;
+                }
+                cluster.sleep(3 * SECOND).await;
+            }
+            pending().await
+        });
+        cluster.run_for(10 * SECOND);
+        assert_eq!(*jobs.lock().unwrap(), [0, 1, 2, 3, 4, 10, 11, 12, 13, 14]);
     });
-    cluster.spawn("writer", |cluster| async move {
-        cluster.sleep(5 * SECOND).await;
-        cluster.publish(&Job::new("job/part"), &vec![7; 1_000_000].into()).await?;
-        cluster.publish(&Job::new("job/done"), &vec![7].into()).await?;
-        pending().await
-    });
-    cluster.run_for(10 * SECOND);
-    lengths.take()
 }
 
 #[test]
-fn a_subscription_to_a_prefix_reads_a_long_message_before_the_short_one_that_follows_it() {
-    for_each_seed(|cluster| assert_eq!(lengths_read(cluster, &["job/"]), [1_000_000, 1]));
-}
-
-#[test]
-fn a_subscription_to_two_topics_reads_a_long_message_before_the_short_one_that_follows_it() {
-    for_each_seed(|cluster| assert_eq!(lengths_read(cluster, &["job/part", "job/done"]), [1_000_000, 1]));
+fn a_service_that_asks_for_all_messages_runs_the_published_ones() {
+    for_each_seed(|mut cluster| {
+        let jobs = kept::<RefCell<Vec<u32>>>();
+        cluster.spawn("worker", move |cluster| async move {
+            let mut requests = cluster.requests(&WORK, SubscribeOptions::new().messages_as_requests())?;
+            while let Some(request) = requests.next().await {
+                jobs.borrow_mut().push(*request.value());
+            }
+            Ok(())
+        });
+        cluster.spawn("script", |cluster| async move {
+            cluster.sleep(5 * SECOND).await;
+            cluster.publish(&WORK, &7).await?;
+            pending().await
+        });
+        cluster.run_for(10 * SECOND);
+        assert_eq!(jobs.take(), [7]);
+    });
 }
 
 #[test]
