@@ -125,6 +125,8 @@ mod keyring;
 pub mod limits;
 mod link;
 mod message;
+#[cfg(feature = "postcard")]
+pub mod postcard_error;
 mod replay;
 mod seal;
 mod sequence;

@@ -174,7 +174,7 @@ impl CallError {
         // know it.
         let kind = if self.kind == CallErrorKind::TooLong { CallErrorKind::Refused } else { self.kind };
         let error = Self { kind, ..self.clone() };
-        postcard::to_allocvec(&error).map(Bytes::from).unwrap_or_default()
+        postcard::to_vec(&error).map(Bytes::from).unwrap_or_default()
     }
 
     /// Decodes an error from untrusted bytes. If they are malformed, or the kind is unknown, the result is `Refused`.

@@ -400,7 +400,9 @@ impl FormatName for Postcard {
 #[cfg(feature = "postcard")]
 impl<T: serde::Serialize + serde::de::DeserializeOwned> Format<T> for Postcard {
     fn encode(value: &T) -> Result<Bytes, CodecError> {
-        postcard::to_allocvec(value).map(Bytes::from).map_err(|error| CodecError::new(&error))
+        postcard::to_vec(value)
+            .map(Bytes::from)
+            .map_err(|error| CodecError(swim_codec::postcard_error::explain_encoding(&error)))
     }
 
     fn decode(bytes: Bytes) -> Result<T, CodecError> {

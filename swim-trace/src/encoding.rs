@@ -138,7 +138,7 @@ mod tests {
         let unix =
             [Addr::unix_path(b"/run/swim").expect("short"), Addr::unix_abstract(b"\0swim").expect("short")];
         for addr in ips.into_iter().chain(unix) {
-            let text = postcard::to_extend(&Listed(addr.clone()), Vec::new()).expect("an encoding");
+            let text = postcard::to_vec(&Listed(addr.clone())).expect("an encoding");
             assert_eq!(postcard::from_bytes(&text), Ok(Listed(addr)));
         }
     }
@@ -146,7 +146,7 @@ mod tests {
     #[test]
     fn missing_settings_have_their_defaults_and_unknown_ones_are_ignored() {
         let read = |text: &str| -> Named {
-            postcard::from_bytes(&postcard::to_extend(text, Vec::new()).expect("text")).expect("settings")
+            postcard::from_bytes(&postcard::to_vec(text).expect("text")).expect("settings")
         };
         let mut expected = Config::lan();
         expected.gossip_fanout = 7;
@@ -156,7 +156,7 @@ mod tests {
     #[test]
     fn settings_are_decoded_unchanged() {
         let named = Named(Config::wan());
-        let bytes = postcard::to_extend(&named, Vec::new()).expect("an encoding");
+        let bytes = postcard::to_vec(&named).expect("an encoding");
         assert_eq!(postcard::from_bytes(&bytes), Ok(named));
     }
 }

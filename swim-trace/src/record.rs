@@ -268,8 +268,8 @@ impl Drop for TraceFile {
 /// Appends a length and the encoded value to `out`. `frame` is a buffer that is reused.
 fn append_frame<T: Serialize + ?Sized>(value: &T, frame: &mut Vec<u8>, out: &mut Vec<u8>) -> io::Result<()> {
     frame.clear();
-    *frame = postcard::to_extend(value, mem::take(frame)).map_err(io::Error::other)?;
-    *out = postcard::to_extend(&frame.len(), mem::take(out)).map_err(io::Error::other)?;
+    postcard::to_extend(value, frame).map_err(io::Error::other)?;
+    postcard::to_extend(&frame.len(), out).map_err(io::Error::other)?;
     out.extend_from_slice(frame);
     Ok(())
 }

@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use postcard::{DecodeError, DeserializerError};
 use serde::Deserialize;
 use swim_core::{Addr, Config, Event, Identity, Instant, Key, Machine as _, Node, RestoreError};
 
@@ -149,17 +150,13 @@ impl<'a> Records<'a> {
             return Err(Ending::Whole);
         }
         let (len, rest) = postcard::take_from_bytes::<usize>(rest).map_err(|error| match error {
-            postcard::Error::DeserializeUnexpectedEnd => Ending::Torn { at },
+            DeserializerError::Decode(DecodeError::Pop(_)) => Ending::Torn { at },
             _ => Ending::Damaged { at },
         })?;
         let (frame, rest) = rest.split_at_checked(len).ok_or(Ending::Torn { at })?;
-        match postcard::take_from_bytes(frame) {
-            Ok((value, [])) => {
-                self.at = self.bytes.len() - rest.len();
-                Ok(value)
-            }
-            _ => Err(Ending::Damaged { at }),
-        }
+        let value = postcard::from_bytes_exact(frame).map_err(|_| Ending::Damaged { at })?;
+        self.at = self.bytes.len() - rest.len();
+        Ok(value)
     }
 }
 

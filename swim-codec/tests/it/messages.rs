@@ -392,7 +392,7 @@ fn encoded(message: &Message<'_>) -> (u8, Vec<u8>) {
 }
 
 fn raw(fields: &impl Serialize) -> Vec<u8> {
-    postcard::to_extend(fields, Vec::new()).unwrap()
+    postcard::to_vec(fields).unwrap()
 }
 
 #[derive(Serialize)]

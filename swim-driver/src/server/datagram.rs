@@ -10,6 +10,7 @@ use rustix::net::SocketAddrAny;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use socket2::{Domain, Socket};
+use swim_codec::postcard_error::{explain_decoding, explain_encoding};
 use swim_core::Addr;
 
 #[cfg(unix)]
@@ -77,14 +78,13 @@ impl<T: Serialize> Encode for Json<T> {
 impl<T: DeserializeOwned> Decode for Postcard<T> {
     /// Fails if there are additional bytes.
     fn decode(datagram: Datagram) -> Result<Self, Box<dyn Error + Send + Sync>> {
-        let (value, rest) = postcard::take_from_bytes(&datagram.bytes)?;
-        if rest.is_empty() { Ok(Self(value)) } else { Err("unexpected bytes after the value".into()) }
+        Ok(Self(postcard::from_bytes_exact(&datagram.bytes).map_err(|error| explain_decoding(&error))?))
     }
 }
 
 impl<T: Serialize> Encode for Postcard<T> {
     fn encode(self) -> Result<Datagram, Box<dyn Error + Send + Sync>> {
-        Ok(Datagram::new(postcard::to_extend(&self.0, Vec::new())?))
+        Ok(Datagram::new(postcard::to_vec(&self.0).map_err(|error| explain_encoding(&error))?))
     }
 }
 

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::future;
+use std::num::NonZeroU8;
 use std::time::Duration;
 
 use adapter_sim::Cluster;
@@ -10,7 +11,7 @@ use proptest::prelude::*;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-use swim_talk::{Dest, Format, Json, LossyJson, Topic};
+use swim_talk::{Dest, Format, Json, LossyJson, Postcard, Topic};
 
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "kind")]
@@ -105,4 +106,35 @@ proptest! {
         let (long, short, _) = through_json(&(long, short, None::<f64>)).unwrap();
         prop_assert_eq!((long.to_bits(), short.to_bits()), (bits, short_bits));
     }
+}
+
+#[test]
+fn the_errors_of_postcard_are_sentences() {
+    fn refusal<T: Serialize + DeserializeOwned + Debug>(bytes: &[u8]) -> String {
+        <Postcard as Format<T>>::decode(bytes.to_vec().into()).expect_err("invalid bytes").to_string()
+    }
+    assert_eq!(refusal::<u32>(&[]), "the bytes end before the value does");
+    assert_eq!(refusal::<u32>(&[1, 2]), "trailing bytes after the value");
+    assert_eq!(refusal::<bool>(&[2]), "a bool is neither 0 nor 1");
+    assert_eq!(refusal::<Value>(&[0]), "the type needs a self-describing format, such as JSON");
+    assert_eq!(refusal::<NonZeroU8>(&[0]), "invalid value: integer `0`, expected a nonzero u8");
+}
+
+#[test]
+fn an_error_of_postcard_quotes_only_the_start_of_a_long_value() {
+    #[derive(Debug, Serialize, Deserialize)]
+    #[serde(try_from = "String")]
+    struct Never;
+
+    impl TryFrom<String> for Never {
+        type Error = String;
+
+        fn try_from(text: String) -> Result<Self, String> {
+            Err(text)
+        }
+    }
+
+    let bytes = Postcard::encode(&"é".repeat(100_000)).expect("a string");
+    let error = <Postcard as Format<Never>>::decode(bytes).expect_err("it refuses all");
+    assert_eq!(error.to_string(), "é".repeat(256));
 }

@@ -206,7 +206,7 @@ impl Broadcasts {
             && let Some(previous) = self.store.last_before(origin)
         {
             let header = Header::Frontier { is_response: true, is_whole: false };
-            let entry = postcard::to_allocvec(&previous).unwrap_or_default();
+            let entry = postcard::to_vec(&previous).unwrap_or_default();
             // Queued with the broadcasts, so that they cannot overtake it.
             response.insert(0, Payload::new(header, entry.into()).on_topic(oldest.topic));
         }
@@ -234,7 +234,7 @@ fn send_frontier(cx: &mut Context, to: MemberId, header: Header, mut listed: Vec
     listed.sort_unstable();
     let mut payload = Vec::from(Payload::new(header, Bytes::new()).encode());
     for entry in listed {
-        payload.extend(postcard::to_allocvec(&entry).unwrap_or_default());
+        payload.extend(postcard::to_vec(&entry).unwrap_or_default());
     }
     cx.node.send_payload(to, &payload);
 }

@@ -36,7 +36,7 @@ fn header(rng: &mut Rng) -> Header {
     let flag = rng.chance(0.5);
     let origin = Origin::new(PEER, number(rng, Epoch::MAX.get()));
     // These types have private fields.
-    let varint = postcard::to_allocvec(&medium).unwrap();
+    let varint = postcard::to_vec(&medium).unwrap();
     let part = postcard::from_bytes(&varint).unwrap();
     let schema = postcard::from_bytes(&varint).unwrap();
     let stamp = number(rng, u64::MAX);

@@ -509,7 +509,7 @@ impl Locks {
 
     fn encode(&self, message: &Message) -> Bytes {
         // The same bytes as an `Envelope`, without a copy of the message.
-        postcard::to_allocvec(&(self.digest, message)).unwrap_or_default().into()
+        postcard::to_vec(&(self.digest, message)).unwrap_or_default().into()
     }
 }
 

@@ -98,7 +98,7 @@ impl VoterRecord {
     /// Returns the bytes of the file.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
-        let mut bytes = [MAGIC, &postcard::to_allocvec(self).unwrap_or_default()].concat();
+        let mut bytes = [MAGIC, &postcard::to_vec(self).unwrap_or_default()].concat();
         bytes.extend(checksum(&bytes));
         bytes
     }

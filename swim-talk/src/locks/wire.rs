@@ -168,7 +168,7 @@ mod tests {
         let digest = LockSettings::new(["c", "a", "b"], LockSettings::DEFAULT_LEASE).unwrap().digest();
         let claims = vec![Claim { id: 2, name: "job".into(), ticket: 7, is_held: true }];
         let message = Message::Claims(Claims { request: RequestTag { run: 9, seq: 1, sent: 5 }, claims });
-        let bytes = postcard::to_allocvec(&Envelope { digest, message }).unwrap();
+        let bytes = postcard::to_vec(&Envelope { digest, message }).unwrap();
         let hex = bytes.iter().map(|byte| format!("{byte:02x}")).collect::<Vec<_>>().concat();
         let mut lines = include_str!("../../../docs/wire.md").lines();
         assert!(lines.any(|line| line.replace(' ', "") == hex), "{hex}");

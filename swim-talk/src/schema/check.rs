@@ -19,13 +19,14 @@
 extern crate std;
 
 use alloc::format;
-use alloc::string::{String, ToString as _};
+use alloc::string::String;
 use alloc::vec::Vec;
 use core::any::type_name;
 use core::ptr;
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use swim_codec::postcard_error::{Decoding, explain_decoding, explain_encoding};
 
 use super::observers::{Encoding, Recording, address, fingerprint, follows};
 use super::parse::UNKNOWN;
@@ -36,15 +37,10 @@ use super::{Coverage, Schema, cache};
 
 /// Maximum number of combinations of aliases for which trying all is faster than finding out which names are written.
 const FEW_CHOICES: usize = 16;
-const TRAILING_BYTES: &str = "trailing bytes after the value";
 
 /// Decodes a value without a check.
 pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
-    match postcard::take_from_bytes(bytes) {
-        Ok((value, [])) => Ok(value),
-        Ok(_) => Err(TRAILING_BYTES.into()),
-        Err(error) => Err(error.to_string()),
-    }
+    postcard::from_bytes_exact(bytes).map_err(|error| explain_decoding(&error))
 }
 
 /// Encodes a message or a request, unless its own type would decode it as another value.
@@ -54,7 +50,7 @@ where
 {
     let side = Side::new(schema, schema.request, schema.guide(schema.parts.request));
     if schema.request.is_exact && !schema.hides_names {
-        let bytes = postcard::to_allocvec(value).map_err(|error| error.to_string())?;
+        let bytes = postcard::to_vec(value).map_err(|error| explain_encoding(&error))?;
         if side.follows(value) {
             return Ok((bytes, ShapeId::new(schema, None)));
         }
@@ -86,7 +82,7 @@ where
     let Some(check) = &caller.check else { return encode_message(value, schema).map(|(bytes, _)| bytes) };
     let needs_trailer = caller.shape.is_some_and(|shape| !shape.has_exact_response());
     if !needs_trailer && check.own.response.is_exact {
-        let bytes = postcard::to_allocvec(value).map_err(|error| error.to_string())?;
+        let bytes = postcard::to_vec(value).map_err(|error| explain_encoding(&error))?;
         if Side::new(schema, schema.request, schema.guide(schema.parts.request)).follows(value) {
             return Ok(bytes);
         }
@@ -213,8 +209,8 @@ impl<'a> Side<'a> {
     {
         self.require_known_derive()?;
         let written = Encoding::of(value).map_err(|error| match error {
-            postcard::Error::SerializeSeqLengthUnknown => unreadable::<T>(),
-            error => error.to_string(),
+            postcard::SerializerError::SeqLengthUnknown => unreadable::<T>(),
+            error => explain_encoding(&error),
         })?;
         let key = self.key::<T>(task, written.fingerprint());
         if let Some([current, former]) = cache::get(key) {
@@ -294,8 +290,8 @@ impl<'a> Side<'a> {
             if task == Task::DecodeMessage { shape.difference(["sender", "reader"]) } else { None };
         let value = match value {
             Ok(value) if !has_trailing_bytes => value,
-            Ok(_) => return Err(difference.unwrap_or_else(|| TRAILING_BYTES.into())),
-            Err(error) => return Err(difference.unwrap_or_else(|| error.to_string())),
+            Ok(_) => return Err(difference.unwrap_or_else(|| explain_decoding(&Decoding::TrailingBytes))),
+            Err(error) => return Err(difference.unwrap_or_else(|| explain_decoding(&error))),
         };
         let Some((hash, key)) = hash.zip(key) else { return difference.map_or(Ok(value), Err) };
         if shape.choices() > FEW_CHOICES

@@ -1,14 +1,11 @@
 //! The results of serializing a value, from the cheapest to the most complete.
 
 use alloc::vec::Vec;
-use core::mem;
 
-use postcard::ser_flavors::{AllocVec, Flavor as _};
-use postcard::{Error, Result};
 use serde::Serialize;
 
 use super::shape::{GOLDEN, Guide, Name, Shape, Step, hash_bytes, roll};
-use super::write::{Observer, observe};
+use super::write::{Observer, Result, observe};
 use crate::owners::mix;
 
 /// Returns a hash of the steps and names of a value, for this process only. Produces no output, so the compiler removes
@@ -73,11 +70,11 @@ pub(super) struct Encoding {
 
 impl Encoding {
     pub(super) fn of<T: Serialize>(value: &T) -> Result<Self> {
-        let postcard = postcard::Serializer { output: AllocVec::new() };
+        let postcard = postcard::Serializer::from_flavor(Vec::new());
         let mut encoder = Encoder { postcard, kinds: GOLDEN, names: Vec::new(), skipped: None };
         observe(value, &mut encoder, ())?;
         let Encoder { postcard, kinds, names, skipped } = encoder;
-        Ok(Self { bytes: postcard.output.finalize()?, kinds, names, skipped })
+        Ok(Self { bytes: postcard.finalize()?, kinds, names, skipped })
     }
 
     /// Returns a hash of the steps and names, for this process only.
@@ -139,7 +136,7 @@ impl Observer for Fingerprint {
 }
 
 struct Encoder {
-    postcard: postcard::Serializer<AllocVec>,
+    postcard: postcard::Serializer<Vec<u8>>,
     kinds: u64,
     names: Vec<&'static str>,
     skipped: Option<&'static str>,
@@ -184,7 +181,7 @@ impl Observer for Follower<'_> {
             (None, _) => {}
         }
         self.has_left = true;
-        Err(Error::SerdeSerCustom)
+        Err(serde::ser::Error::custom(""))
     }
 }
 
@@ -215,7 +212,7 @@ impl Observer for Recording<'_> {
 
     fn write<T: Serialize + ?Sized>(&mut self, at: Position, value: &T) -> Result<()> {
         let start = self.bytes.len();
-        self.bytes = postcard::to_extend(value, mem::take(&mut self.bytes))?;
+        postcard::to_extend(value, &mut self.bytes)?;
         self.content = self.content.wrapping_add(mix(hash_bytes(at.path, &self.bytes[start..])));
         Ok(())
     }

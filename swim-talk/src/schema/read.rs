@@ -7,18 +7,20 @@ use core::any::type_name;
 use core::marker::PhantomData;
 use core::mem::{self, Discriminant};
 
+use postcard::DecodeError;
 use postcard::de_flavors::Slice;
-use postcard::{Error, Result};
 use serde::Deserialize;
 use serde::de::value::{BorrowedStrDeserializer, U32Deserializer};
 use serde::de::{
     DeserializeOwned, DeserializeSeed, Deserializer, EnumAccess, MapAccess, SeqAccess, VariantAccess, Visitor,
 };
+use swim_codec::postcard_error::Decoding as Error;
 
 use super::parse::{Plain, UNKNOWN};
 use super::shape::{Guide, Name, Shape, Step};
-use super::trace::{is_derived, is_derived_identifier, is_hand_written};
+use super::trace::{TraceError, is_derived, is_derived_identifier, is_hand_written};
 
+type Result<T> = core::result::Result<T, Error>;
 type Names = &'static [&'static str];
 
 /// A decoded value, with its steps.
@@ -119,7 +121,7 @@ impl<'de> Input<'de, '_> {
 /// Returns the name of a derived field or variant, with its aliases. They are adjacent, and not before `from`.
 fn names_of<'de, K: Deserialize<'de>>(identifier: Discriminant<K>, names: Names, from: usize) -> Names {
     let is_own = |name: &&'static str| {
-        let found = K::deserialize(BorrowedStrDeserializer::<Error>::new(name));
+        let found = K::deserialize(BorrowedStrDeserializer::<TraceError>::new(name));
         found.is_ok_and(|found| mem::discriminant(&found) == identifier)
     };
     let names = names.get(from..).unwrap_or_default();
@@ -130,7 +132,7 @@ fn names_of<'de, K: Deserialize<'de>>(identifier: Discriminant<K>, names: Names,
 
 /// Returns the name of a derived variant if it has `#[serde(other)]`, and no alias.
 fn name_of_other<'de, K: Deserialize<'de>>(identifier: &K, names: Names) -> Option<&'static str> {
-    let other = K::deserialize(U32Deserializer::<Error>::new(u32::MAX)).ok()?;
+    let other = K::deserialize(U32Deserializer::<TraceError>::new(u32::MAX)).ok()?;
     if mem::discriminant(&other) != mem::discriminant(identifier) {
         return None;
     }
@@ -233,7 +235,7 @@ impl<'de> MapAccess<'de> for Fields<'_, 'de, '_> {
 
     fn next_key<K: Deserialize<'de>>(&mut self) -> Result<Option<K>> {
         let index = self.count;
-        let identify = |index: u32| K::deserialize(U32Deserializer::<Error>::new(index)).ok();
+        let identify = |index: u32| K::deserialize(U32Deserializer::<TraceError>::new(index)).ok();
         let Some(key) = u32::try_from(index).ok().and_then(identify) else { return Ok(None) };
         let identifier = mem::discriminant(&key);
         // Most structs map all further numbers to an identifier for unknown fields.
@@ -249,7 +251,7 @@ impl<'de> MapAccess<'de> for Fields<'_, 'de, '_> {
     /// Of derived code, only an enum with `#[serde(tag, content)]` calls this. Postcard cannot read its tag.
     fn next_key_seed<S: DeserializeSeed<'de>>(&mut self, _: S) -> Result<Option<S::Value>> {
         self.input.needs_description = true;
-        Err(Error::WontImplement)
+        Err(Error::UnsupportedDeserIdent)
     }
 
     fn next_value_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<S::Value> {
@@ -492,7 +494,7 @@ impl<'de> Deserializer<'de> for Reader<'_, 'de, '_> {
         match tag? {
             0 => visitor.visit_none(),
             1 => visitor.visit_some(Self { at, ..self }),
-            _ => Err(Error::DeserializeBadOption),
+            _ => Err(DecodeError::BadOption.into()),
         }
     }
 

@@ -579,10 +579,10 @@ impl Deserializer<'static> for Tracer<'_> {
     }
 }
 
-/// Ends an attempt: the route has ended, or cannot be followed.
+/// Ends an attempt: the route has ended, or cannot be followed. It has no message, so it costs nothing.
 #[derive(Debug, thiserror::Error)]
 #[error("the value is refused")]
-struct TraceError;
+pub(super) struct TraceError;
 
 impl serde::de::Error for TraceError {
     fn custom<T: fmt::Display>(_: T) -> Self {

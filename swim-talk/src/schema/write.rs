@@ -3,11 +3,13 @@
 use core::fmt::Display;
 use core::mem;
 
-use postcard::{Error, Result};
 use serde::ser::{self, Serialize, Serializer};
+use swim_codec::postcard_error::Encoding as Error;
 
 use super::parse::Plain;
 use super::shape::{Name, Step};
+
+pub(super) type Result<T> = core::result::Result<T, Error>;
 
 /// Runs the `Serialize` of a value, beginning at a position.
 #[inline]
@@ -185,7 +187,7 @@ impl<'o, O: Observer> Serializer for Writer<'o, O> {
 
     #[inline]
     fn serialize_seq(self, len: Option<usize>) -> Result<Children<'o, O>> {
-        let len = len.or(O::IS_TEXT.then_some(0)).ok_or(Error::SerializeSeqLengthUnknown)?;
+        let len = len.or(O::IS_TEXT.then_some(0)).ok_or(Error::SeqLengthUnknown)?;
         self.enter(Step::List(len), &len).map(Self::children)
     }
 

@@ -27,11 +27,11 @@ const LEAVING: u8 = 1;
 
 impl Request {
     pub(super) fn encode(&self) -> Bytes {
-        postcard::to_allocvec(self).unwrap_or_default().into()
+        postcard::to_vec(self).unwrap_or_default().into()
     }
 
     pub(super) fn encode_for_versions(&self) -> Bytes {
-        postcard::to_allocvec(&(self, VERSIONS_ONLY)).unwrap_or_default().into()
+        postcard::to_vec(&(self, VERSIONS_ONLY)).unwrap_or_default().into()
     }
 
     /// Returns the request, and whether its caller needs only versions.
@@ -148,7 +148,7 @@ impl Part {
         let changes = changes.collect();
         let part =
             EncodedPart { owner: *owner.as_bytes(), run: to.run, from, to: to.number, is_last, changes };
-        postcard::to_allocvec(&(part, trailer)).unwrap_or_default().into()
+        postcard::to_vec(&(part, trailer)).unwrap_or_default().into()
     }
 
     /// Returns `None` if the part is malformed or contradicts itself.
@@ -226,7 +226,7 @@ impl Offer {
             age: millis(self.provenance.age.unwrap_or_default()),
             bytes: self.bytes as u64,
         };
-        postcard::to_allocvec(&offer).unwrap_or_default()
+        postcard::to_vec(&offer).unwrap_or_default()
     }
 
     /// Decodes consecutive offers, up to the first malformed one.
@@ -251,7 +251,7 @@ impl Restart {
     pub(super) fn encode(&self) -> Vec<u8> {
         let Start { epoch, run } = self.start;
         let restart = EncodedRestart { owner: *self.owner.as_bytes(), epoch: RunEpoch::encode(epoch), run };
-        postcard::to_allocvec(&restart).unwrap_or_default()
+        postcard::to_vec(&restart).unwrap_or_default()
     }
 
     /// Decodes consecutive restarts, up to the first malformed one.

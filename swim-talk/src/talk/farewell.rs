@@ -22,7 +22,7 @@ impl Talk {
         let mut datagram = Vec::from(Payload::new(Header::Farewell, Bytes::new()).encode());
         let header_len = datagram.len();
         for [first, last] in self.publisher.seq_nos(&self.cx, reader) {
-            let both = postcard::to_allocvec(&(&*first.encode(), &*last.encode())).unwrap_or_default();
+            let both = postcard::to_vec(&(&*first.encode(), &*last.encode())).unwrap_or_default();
             if datagram.len() + both.len() > max && datagram.len() > header_len && datagrams > 1 {
                 self.cx.node.send_payload(reader, &datagram);
                 datagram.truncate(header_len);

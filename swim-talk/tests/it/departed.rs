@@ -197,8 +197,7 @@ fn a_lie_about_the_age_or_the_epoch_of_a_live_members_values_changes_nothing() {
     let (mut cluster, nodes, _) = with_config(6, 2, StoreConfig::new().keep_departed(ms(1_000)));
     let changes: &[(u64, &str, Option<&[u8]>)] = &[];
     let trailer = ("", u64::MAX, Some(u64::MAX), Vec::<(usize, u64)>::new());
-    let lie =
-        postcard::to_allocvec(&(*id(1).as_bytes(), 7_u64, 0_u64, 9_u64, true, changes, trailer)).unwrap();
+    let lie = postcard::to_vec(&(*id(1).as_bytes(), 7_u64, 0_u64, 9_u64, true, changes, trailer)).unwrap();
     cluster.tell(nodes[1], Dest::One(id(0)), TopicId::new("talk/store", "1"), Bytes::from(lie)).unwrap();
     run(&mut cluster, ms(20_000));
     assert_eq!(values(&cluster, nodes[0], id(1))["a"], "1");
