@@ -11,7 +11,7 @@ use std::borrow::Cow;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet, VecDeque};
 use std::ffi::CString;
-use std::fmt::Debug;
+use std::fmt::{Debug, Display};
 use std::marker::PhantomData;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::num::{NonZeroI32, NonZeroU8, NonZeroU32, Wrapping};
@@ -22,7 +22,6 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
-use chrono::{DateTime, NaiveDate, NaiveDateTime, Utc, Weekday};
 use jiff::{SignedDuration, Timestamp, ZonedDateTime, civil};
 use serde::de::{DeserializeOwned, Error, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
@@ -188,11 +187,11 @@ cases! {
     own_visitor: Manual<u32> = [Manual(1, 5)], is_refused Manual<i32>;
 
     // Other crates.
-    chrono_date_time: Event<DateTime<Utc>, u32> = [Event { at: parse(NOON), value: 5 }], differs Event<DateTime<Utc>, i32>;
-    chrono_date: BTreeMap<NaiveDate, u32> = [[(parse("2024-05-06"), 5)].into()], differs BTreeMap<NaiveDate, i32>;
-    chrono_naive: (NaiveDateTime, u32) = [(parse("2024-05-06T12:00:00"), 5)], is_refused (NaiveDateTime, i32);
-    chrono_weekday: (Weekday, u32) = [(Weekday::Fri, 5)], is_refused (Weekday, i32);
-    chrono_seconds: Seconds = [Seconds { at: parse(NOON) }], differs Id<u64>;
+    time_as_text: Event<AsText<Timestamp>, u32> = [Event { at: AsText(parse(NOON)), value: 5 }],
+        differs Event<AsText<Timestamp>, i32>;
+    date_as_text: BTreeMap<AsText<civil::Date>, u32> = [[(AsText(parse("2024-05-06")), 5)].into()],
+        differs BTreeMap<AsText<civil::Date>, i32>;
+    time_as_seconds: Seconds = [Seconds { at: parse(NOON) }], differs Id<u64>;
     jiff_timestamp: (Timestamp, u32) = [(parse(NOON), 5)], is_refused (Timestamp, i32);
     jiff_zoned: (ZonedDateTime, u32) = [(parse("2024-05-06T12:00:00+02:00[+02:00]"), 5)], is_refused (ZonedDateTime, i32);
     jiff_civil: (civil::Date, civil::Time, u32) = [(civil::date(2024, 5, 6), civil::Time::MAX, 5)],
@@ -224,7 +223,7 @@ derived! {
     #[derive(Default)]
     struct Layer<T> { inner: T }
     struct Event<T, N> { at: T, value: N }
-    struct Seconds { #[serde(with = "chrono::serde::ts_seconds")] at: DateTime<Utc> }
+    struct Seconds { #[serde(with = "jiff::fmt::serde::timestamp::second::required")] at: Timestamp }
 }
 
 type Four<T> = Layer<Layer<Layer<Layer<T>>>>;
@@ -428,6 +427,22 @@ derived! {
     #[derive(Clone)]
     #[serde(from = "String", into = "String")]
     struct Port(u16);
+}
+
+/// A value that travels as its text in any format, as the dates of many crates do.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct AsText<T>(T);
+
+impl<T: Display> Serialize for AsText<T> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_str(&self.0)
+    }
+}
+
+impl<'de, T: FromStr<Err: Display>> Deserialize<'de> for AsText<T> {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        String::deserialize(deserializer)?.parse().map(Self).map_err(D::Error::custom)
+    }
 }
 
 impl From<u8> for Level {
