@@ -22,6 +22,7 @@ use pyo3::prelude::*;
 use pyo3::pybacked::PyBackedBytes;
 use swim_driver::Handle;
 use swim_driver::talk::{Incoming, Requests, Subscription};
+use swim_talk::internal::NAME_MAX;
 use swim_talk::internal::TalkInternals as _;
 
 use crate::error::{error, exception, fault, register, send_error, send_error_to, unanswered, with_member};
@@ -57,6 +58,19 @@ fn topic(name: &str, is_json: bool) -> Body {
 /// Returns a topic for messages, which carry its name.
 fn named(name: &str, is_json: bool) -> Body {
     if is_json { Topic::<(), (), Json>::named(name).cast() } else { Topic::named(name) }
+}
+
+/// Like [`named`], for sending. Refuses a name that a message cannot carry, because a subscriber of a prefix would get that
+/// prefix as the topic.
+fn named_to_send(name: &str, is_json: bool) -> PyResult<Body> {
+    let has_prefix = name.trim_suffix('/').contains('/');
+    if has_prefix && name.len() > NAME_MAX {
+        let len = name.len();
+        return Err(PyValueError::new_err(format!(
+            "the name of a topic below a prefix has at most {NAME_MAX} bytes, and this one has {len}"
+        )));
+    }
+    Ok(named(name, is_json))
 }
 
 /// Returns a topic for requests, whose responses may have either format.
@@ -201,7 +215,7 @@ impl Messages {
         body: PyBackedBytes,
         to: Vec<String>,
     ) -> PyResult<usize> {
-        let (topic, body) = (named(name, is_json), shared(body));
+        let (topic, body) = (named_to_send(name, is_json)?, shared(body));
         let handle = self.handle.get()?;
         if body.len() > LONG {
             return tell_long(py, handle, &topic, &body, &to);
@@ -219,12 +233,12 @@ impl Messages {
     }
 
     fn publish(&self, py: Python<'_>, name: &str, is_json: bool, body: PyBackedBytes) -> PyResult<Awaitable> {
-        let published = self.handle.get()?.publish(&named(name, is_json), &shared(body));
+        let published = self.handle.get()?.publish(&named_to_send(name, is_json)?, &shared(body));
         self.event_loop.wait(py, async move { published.await.map_err(|error| send_error(&error)) })
     }
 
     fn broadcast(&self, name: &str, is_json: bool, body: PyBackedBytes) -> PyResult<()> {
-        let sent = self.handle.get()?.broadcast(&named(name, is_json), &shared(body));
+        let sent = self.handle.get()?.broadcast(&named_to_send(name, is_json)?, &shared(body));
         sent.map(drop).map_err(|error| send_error(&error))
     }
 

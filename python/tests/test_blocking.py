@@ -4,6 +4,7 @@ import asyncio
 import threading
 import time
 from contextlib import suppress
+from functools import partial
 
 import pytest
 
@@ -119,14 +120,16 @@ def test_polling_receives_messages_with_the_names_of_their_topics_up_to_255_byte
         stream, longest = alice.subscribe("cache/"), "cache/".ljust(255, "a")
         bob.reading("cache/", timeout=100)
         bob.tell(longest, b"named", to="alice")
-        bob.tell(longest + "a", b"unnamed", to="alice")
+        for send in (bob.publish, bob.broadcast, partial(bob.tell, to="alice")):
+            with pytest.raises(ValueError, match="at most 255 bytes, and this one has 256"):
+                send(longest + "a", b"unnamed")
         received, deadline = [], time.monotonic() + 30
-        while len(received) < 2 and time.monotonic() < deadline:
+        while not received and time.monotonic() < deadline:
             time.sleep(0.01)
             with suppress(TimeoutError):
                 message = stream.next(0)
                 received.append((message.topic, message.value))
-        assert sorted(received) == [("cache/", b"unnamed"), (longest, b"named")]
+        assert received == [(longest, b"named")]
 
 
 def test_submit_sends_the_value_and_calls_the_members_that_it_was_given(start):

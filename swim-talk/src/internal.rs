@@ -11,6 +11,7 @@ pub use crate::message::Deliveries;
 use crate::message::{InboxId, Stamp};
 use crate::store::StoreError;
 use crate::talk::Talk;
+pub use crate::topic::NAME_MAX;
 use crate::topic::TopicId;
 
 share_methods! {

@@ -18,7 +18,7 @@ const LEVELS_MAX: usize = 8;
 /// Maximum number of ids of a topic: its parents, a schema, a shape, and [`ANY_FORMAT`].
 const IDS_MAX: usize = LEVELS_MAX - 1 + 3;
 /// Maximum length of a name that travels with its messages, in bytes.
-pub(crate) const NAME_MAX: usize = 255;
+pub const NAME_MAX: usize = 255;
 /// The id with which a caller accepts a response in another format. It is no hash, so no member subscribes to it.
 const ANY_FORMAT: TopicKey = u64::from_be_bytes(*b"any form");
 

@@ -211,7 +211,7 @@ class Message(_Message[T]):
     topic: str = ""
     """Topic of the message, such as `room/12` for a subscriber of `room/`.
 
-    A name of more than 255 bytes is not sent. This is then the subscribed topic, such as `room/`.
+    If a member in Rust sends on a name of more than 255 bytes, this is the subscribed topic, such as `room/`.
     """
 
     def __new__(cls, value: T, sender: str | None, missed: int, *, is_proven: bool = False, topic: str = "") -> Self:
