@@ -360,7 +360,7 @@ mod tests {
     }
 
     #[test]
-    fn white_space_around_a_key_are_ignored() {
+    fn white_space_around_a_key_is_ignored() {
         let digits = "0aB9".repeat(16);
         let fingerprint = |text: &str| text.parse::<Key>().map(|key| key.fingerprint());
         let expected = fingerprint(&digits);

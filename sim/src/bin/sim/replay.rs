@@ -189,7 +189,8 @@ fn read_secret<T: FromStr<Err: Display>>(file: &Path, too_long: &str) -> Result<
     if text.len() > SECRET_FILE_MAX {
         return Err(file_error(file, &too_long));
     }
-    text.parse().map_err(|error| file_error(file, &error))
+    // A node accepts its key in quotes, too.
+    text.trim().trim_matches(['"', '\'']).parse().map_err(|error| file_error(file, &error))
 }
 
 fn print_step(options: &Options, after: Duration, seen: &Seen<'_>) {
