@@ -89,8 +89,10 @@ impl Maintenance {
     /// Parses the value of a register. Returns `None` if it does not begin with a time.
     pub(crate) fn read(value: &str) -> Option<Self> {
         let (until, reason) = value.split_once(' ').unwrap_or((value, ""));
-        // Members must agree on whether a tag is a maintenance, so its time has to be marked as UTC.
-        let (until, _) = parse_date(until).filter(|_| until.ends_with('Z') || until.ends_with("+00:00"))?;
+        // Members must agree on whether a tag is a maintenance, so its time has one form: that of RFC 3339, in UTC.
+        let has_seconds = until.as_bytes().get(16) == Some(&b':');
+        let is_utc = until.ends_with('Z') || until.ends_with("+00:00");
+        let (until, _) = parse_date(until).filter(|_| has_seconds && is_utc)?;
         Some(Self { until, reason: reason.into() })
     }
 
@@ -407,7 +409,16 @@ mod tests {
         }
         let ended = Maintenance::read("2020-01-31T12:00:00Z new disk").expect("it has an end");
         assert!(ended.left().is_zero() && Maintenance::in_force(&ended.to_string()).is_none());
-        assert_eq!(["", "yes", "2020-01-31 new disk"].map(Maintenance::read), [None, None, None]);
+        for other in [
+            "",
+            "yes",
+            "2020-01-31 new disk",
+            "2020-01-31T12:00Z",
+            "2020-01-31T12:00+00:00",
+            "20200131T120000Z",
+        ] {
+            assert_eq!(Maintenance::read(other), None, "{other}");
+        }
     }
 
     #[test]
