@@ -90,7 +90,6 @@ tests:
       - { series: 'swim_trouble{job="swim",instance="a",cluster="shop",kind="failed",member="db-3"}', values: "1x10" }
       - { series: 'swim_trouble{job="swim",instance="b",cluster="shop",kind="failed",member="db-3"}', values: "1x10" }
       - { series: 'swim_trouble{job="swim",instance="c",cluster="shop",kind="cut-off",member="db-3"}', values: "1x10" }
-      - { series: 'swim_trouble{job="swim",instance="c",cluster="shop",kind="failed",member="db-3",symptom="true"}', values: "1x10" }
     alert_rule_test:
       - eval_time: 9m
         alertname: SwimCutOff
