@@ -35,7 +35,7 @@ use crate::wait::{block_on, block_on_timeout};
 /// | [Locks](#locks) | [`locks`](#method.locks) |
 ///
 /// Keep a handle for as long as the member should run: it leaves the cluster when the last clone is dropped. For a
-/// machine that you built yourself, [`Options::farewell`](crate::Options::farewell) specifies what happens then.
+/// machine that you built yourself, [`Options::farewell`](crate::machine::Options::farewell) specifies what happens then.
 pub struct Handle<M: Machine = Node> {
     owner: Arc<Owner<M>>,
 }

@@ -21,10 +21,10 @@ use crate::{Error, Handle, WeakHandle};
 /// # Publish and subscribe
 ///
 /// All methods for messages and calls are typed: the [`Topic`] determines the types and their encoding. For bytes, use
-/// a topic with the format [`Raw`].
+/// a topic with the format [`Raw`](swim_talk::Raw).
 impl Handle<Talk> {
     /// Sends a message to all subscribers of the topic. Blocks until the join, and while a subscriber that applies
-    /// [backpressure](WhenFull::Wait) has a full inbox. Returns the number of receivers, which can be 0.
+    /// [backpressure](swim_talk::WhenFull::Wait) has a full inbox. Returns the number of receivers, which can be 0.
     ///
     /// # Errors
     ///

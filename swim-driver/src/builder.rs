@@ -10,6 +10,7 @@ use swim_core::{
     Addr, BanOutcome, ClusterId, Config, Instant, Keyring, Local, Machine, Membership, Name, Node,
     RegisterError, SeedList, ZONE, is_reserved, read_zone,
 };
+#[cfg(feature = "talk")]
 use swim_talk::internal::TalkInternals as _;
 #[cfg(feature = "talk")]
 use swim_talk::{Talk, TalkConfig};

@@ -21,7 +21,8 @@ pub mod asynchronous {
 /// Errors that methods return. With `?`, those of a handle convert into the `Error` of the crate.
 pub mod error {
     pub use swim_core::{
-        ConfigError, InvalidKey, InvalidName, JoinError, JoinFailure, KeyringError, Lost, RegisterError,
+        ConfigError, InvalidDocument, InvalidKey, InvalidName, JoinError, JoinFailure, KeyringError, Lost,
+        RegisterError,
     };
     #[cfg(feature = "talk")]
     pub use swim_talk::{
@@ -33,9 +34,9 @@ pub mod error {
 
 /// Results of queries: counters, and the state of members, key-values and locks.
 pub mod status {
-    pub use swim_core::{BanOutcome, DropReason, Entry, Histogram, JoinStatus, Metrics, Stats};
+    pub use swim_core::{BanOutcome, DropReason, Entry, Histogram, Incarnation, JoinStatus, Metrics, Stats};
     #[cfg(feature = "talk")]
-    pub use swim_talk::{LockInfo, LockStatus, StoreStatus, StoreUsage, TalkStats, VoterState};
+    pub use swim_talk::{LockInfo, LockSettings, LockStatus, StoreStatus, StoreUsage, TalkStats, VoterState};
 
     pub use crate::IoStats;
 }
@@ -43,7 +44,8 @@ pub mod status {
 /// For a node that you build yourself, or any other state machine.
 pub mod machine {
     pub use swim_core::{
-        ClusterId, Epoch, Instant, Local, Membership, SetRegisters, StreamId, StreamInput, Transmit,
+        ClusterId, Epoch, Instant, KeyId, Local, Membership, Mode, SetRegisters, StreamId, StreamInput,
+        Transmit,
     };
 
     #[cfg(feature = "talk")]
@@ -63,8 +65,8 @@ pub mod stream {
 pub mod talk {
     pub use swim_talk::{
         Bytes, CallError, CallErrorKind, CallOptions, Dest, Format, FormatName, LockError, OwnedDest,
-        Postcard, Raw, Request, Schema, Stamp, StoreChange, StoreConfig, StoreWrite, SubscribeOptions, Talk,
-        TalkConfig, Topic, TopicId, TraceContext, WhenFull,
+        Postcard, Raw, Request, RequestId, Schema, ShardKey, Stamp, StoreChange, StoreConfig, StoreWrite,
+        SubscribeOptions, Talk, TalkConfig, Topic, TopicId, TraceContext, WhenFull,
     };
     #[cfg(feature = "json")]
     pub use swim_talk::{Json, LossyJson};

@@ -236,13 +236,13 @@ impl PartialEq for CallError {
 
 impl Eq for CallError {}
 
-/// For a call that failed to start.
 impl From<CodecError> for CallError {
     fn from(error: CodecError) -> Self {
         Self::new(CallErrorKind::CodecError, &error.0)
     }
 }
 
+/// For a call that failed to start.
 impl From<SendError> for CallError {
     fn from(error: SendError) -> Self {
         let kind = match error {

@@ -23,7 +23,7 @@ pub struct FlushError {
     pub channels: usize,
     /// Set if this member has not joined.
     pub join: Option<JoinError>,
-    /// Set if this member [has lost all others](swim_core::Node::has_lost_peers).
+    /// Set if this member has lost all others.
     pub has_lost_peers: bool,
     /// Set if this member knows that it is the [last one](swim_core::Contact::Last).
     pub is_last_member: bool,

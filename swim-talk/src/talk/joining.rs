@@ -41,7 +41,7 @@ pub(super) struct Early {
     bytes: usize,
     /// Time of the next attempt, if the first message has met backpressure after the join.
     retry: Option<Instant>,
-    /// The warnings that were given, because each is given once, and those that the driver has not taken.
+    /// The warnings that were given, because each is given once.
     warned: Vec<&'static str>,
 }
 

@@ -509,11 +509,8 @@ impl Talk {
 ///
 /// Prefer the typed methods [`subscribe`](Self::subscribe) and [`serve`](Self::serve).
 impl Talk {
-    /// Opens an inbox, which subscribes to topics and serves their requests. So this member also owns keys, unless the inbox is
-    /// for [`messages_only`](SubscribeOptions::messages_only). [`subscribe`](Self::subscribe) and [`serve`](Self::serve) each do one
-    /// of both, and compare types.
-    ///
-    /// Members of releases before 0.4 see only 252 topics of a member. [`TalkStats::topics_hidden`] counts the others.
+    /// Opens an inbox, which subscribes to topics and serves their requests. So this member also owns keys.
+    /// [`subscribe`](Self::subscribe) and [`serve`](Self::serve) each do one of both, and compare types.
     ///
     /// # Errors
     ///

@@ -57,7 +57,7 @@ impl<Q, F: Format<Q>> TypedInbox<Q, F> {
     ///
     /// # Errors
     ///
-    /// [`CodecError`], which the program should [report](crate::Talk::report_unreadable).
+    /// [`CodecError`] if the body is not a value of this type.
     #[inline]
     pub fn decode(&self, message: &Message, body: Bytes) -> Result<Q, CodecError> {
         decode_message::<Q, F>(body, message.sender_schema())
