@@ -17,7 +17,7 @@ use crate::machine::{Instant, StreamId};
 use crate::members::channels::ChannelTable;
 use crate::members::departed::LostAddresses;
 use crate::members::registers::{
-    Merge, Register, RegisterError, RegisterIndex, Registers, STORE, ZONE, read_zone,
+    Merge, Register, RegisterError, RegisterIndex, Registers, STORE, ZONE, is_reserved, read_zone,
 };
 use crate::members::restarts::Restarts;
 use crate::members::row::Precedence;
@@ -573,6 +573,9 @@ impl Context {
         let (id, epoch) = (row.id, row.epoch);
         let known = self.registers.find(row.registers(), &key);
         let is_change = known.is_some();
+        // Such a tombstone changes nothing for messaging, and a program without it expects only its own keys.
+        let is_silent =
+            value.is_none() && known.is_none_or(|known| known.value.is_none()) && is_reserved(&key);
         let before = known.map_or(0, |known| self.table.register_hash(id, epoch, known));
         let after = self.table.register_hash(id, epoch, &offered);
         let registers = &mut self.registers;
@@ -594,7 +597,7 @@ impl Context {
                 }
                 if *key == *STORE {
                     self.store_changes += 1;
-                } else if let Some(row) = self.table.get(owner).filter(|row| row.is_live()) {
+                } else if let Some(row) = self.table.get(owner).filter(|row| row.is_live() && !is_silent) {
                     self.events.push(Fact::Updated { member: row.name.clone(), key, value });
                 }
                 if is_forwarded {

@@ -339,6 +339,16 @@ fn a_write_gets_a_larger_stamp_than_those_received_before() {
 }
 
 #[test]
+fn the_tombstone_of_a_reserved_register_is_an_event_only_if_it_removes_a_value() {
+    let (mut lab, [bob]) = Lab::among(["bob"]);
+    lab.clear();
+    for (stamp, value) in [(1, None), (2, None), (3, Some(&b"x"[..])), (4, None), (5, None)] {
+        lab.receive(bob, &[bob.register("talk/99", stamp, value)]);
+    }
+    assert_eq!(updates(&lab), [("talk/99".into(), Some(b"x".to_vec())), ("talk/99".into(), None)]);
+}
+
+#[test]
 fn an_implausible_stamp_is_counted_and_refused() {
     let (mut lab, [bob]) = Lab::among(["bob"]);
     for stamp in [u64::MAX, 1 << 63] {
