@@ -6,7 +6,6 @@ use core::time::Duration;
 
 use swim_codec::{Addr, FrameWriter, KeyId, LinkMessages, MemberId};
 
-pub use crate::__share_methods as share_methods;
 use crate::event::Event;
 use crate::machine::{Instant, StreamId};
 use crate::members::view::Member;
@@ -35,6 +34,7 @@ macro_rules! __share_methods {
         )*}
     };
 }
+pub use __share_methods as share_methods;
 
 share_methods! {
     trait NodeInternals for Node {

@@ -10,7 +10,8 @@ pub mod root {
         State,
     };
 
-    pub use crate::{Ban, ChannelState, Error, Identity, Key, Value, epoch_now, seed};
+    pub use crate::clock::{epoch_now, seed};
+    pub use crate::{Ban, ChannelState, Error, Identity, Key, Value};
 }
 
 /// The rest of the front page of an adapter for async code.
