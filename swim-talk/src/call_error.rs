@@ -83,7 +83,7 @@ impl CallError {
     }
 
     /// Creates the error that replaces a response which cannot be sent.
-    pub(crate) fn unsent(error: SendError) -> Self {
+    pub(crate) fn unsent(error: &SendError) -> Self {
         Self::refused("the response cannot be sent").with("reason", &error.to_string())
     }
 

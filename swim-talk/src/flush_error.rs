@@ -3,7 +3,6 @@
 use alloc::vec::Vec;
 use core::fmt;
 
-use swim_core::internal::NodeInternals as _;
 use swim_core::internal::{ENDED_PEERS, LOST_PEERS};
 use swim_core::{JoinError, MemberId, Name};
 

@@ -117,8 +117,7 @@ fn a_topic_with_two_types_gives_errors_that_name_them_and_a_remedy() {
         assert_eq!(fault.kind(), CallErrorKind::CodecError);
         seen.lock().expect("no panic").push(fault.to_string());
         cluster.broadcast(&NEWS, &"text".into())?;
-        let Some(Err(Loss::Unreadable { error, .. })) = lists.receive().await.map(|received| received.value)
-        else {
+        let Err(Loss::Unreadable { error, .. }) = lists.receive().await.expect("it runs").value else {
             panic!("the types differ")
         };
         seen.lock().expect("no panic").push(error.to_string());

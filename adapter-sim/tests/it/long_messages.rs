@@ -40,7 +40,7 @@ fn a_subscription_to_a_prefix_reads_a_long_message_before_the_short_one_that_fol
 #[test]
 fn a_subscription_to_two_topics_reads_a_long_message_before_the_short_one_that_follows_it() {
     for_each_seed(|cluster| {
-        assert_eq!(lengths_published(cluster, &["job/part", "job/done"]), [1_000_000, 1])
+        assert_eq!(lengths_published(cluster, &["job/part", "job/done"]), [1_000_000, 1]);
     });
 }
 

@@ -124,7 +124,7 @@ impl Forwarded {
         // Parts stay on one lane, so that none overtakes another.
         let lane = if open.parts.contains_key(&from) { Lane::Bulk } else { lane_for(response.size()) };
         if let Err(error) = cx.send(self.peer, lane, response) {
-            let error = cx.wrap(from, 1, &[], Payload::error(call, &CallError::unsent(error)).encode());
+            let error = cx.wrap(from, 1, &[], Payload::error(call, &CallError::unsent(&error)).encode());
             // If this fails, too, the call ends at its deadline.
             let _sent = cx.send(self.peer, Lane::Quick, error);
         }

@@ -63,7 +63,6 @@ use core::net::IpAddr;
 use core::time::Duration;
 
 use swim_codec::LinkMessages;
-use swim_core::internal::NodeInternals as _;
 use swim_core::{Addr, Instant, MemberId, Node, StreamId, StreamInput};
 
 pub(crate) use self::budget::Budget;

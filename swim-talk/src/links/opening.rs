@@ -4,7 +4,6 @@ use core::net::IpAddr;
 use core::time::Duration;
 
 use swim_codec::{LinkMessage, LinkMessages};
-use swim_core::internal::NodeInternals as _;
 use swim_core::{Addr, Instant, MemberId, State, StreamId};
 
 use super::dial::{DIAL_TIMEOUT, DialInput, DialVerdict, LaneView};

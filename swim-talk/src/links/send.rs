@@ -5,7 +5,6 @@ use core::mem;
 
 use bytes::Bytes;
 use swim_codec::LinkOpen;
-use swim_core::internal::NodeInternals as _;
 use swim_core::{Addr, MemberId, StreamId, Transmit};
 
 use super::dial::DialInput;

@@ -283,7 +283,7 @@ impl Responder {
         if let (Some(request), Err(error)) = (self.end_request(cx, id), sent)
             && let Some(call) = request.call
         {
-            let _sent = cx.send(request.peer, Lane::Quick, Payload::error(call, &CallError::unsent(error)));
+            let _sent = cx.send(request.peer, Lane::Quick, Payload::error(call, &CallError::unsent(&error)));
         }
     }
 

@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use sim::{Cluster, Kernel, NodeId};
-use swim_core::internal::NodeInternals as _;
 use swim_core::{Config, Contact, JoinStatus, Membership as _, SeedList};
 use swim_talk::{Bytes, StoreWrite};
 

@@ -5,7 +5,6 @@ use std::fmt;
 use std::time::Duration;
 
 use swim_core::Instant;
-use swim_core::internal::NodeInternals as _;
 
 use super::{Done, Exemption, FAULTS, MemberRun, MessageStep, Note, Parties, Rules, Topic};
 

@@ -8,7 +8,6 @@ use std::time::Duration;
 use swim_core::internal::NodeInternals as _;
 use swim_core::{Fact, Incarnation, Instant, State, Transmit};
 use swim_talk::StoreConfig;
-use swim_talk::internal::TalkInternals as _;
 
 use super::connections::{Connections, moved_from};
 use super::crossings::Crossings;

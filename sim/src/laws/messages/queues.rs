@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use swim_core::Instant;
-use swim_talk::internal::TalkInternals as _;
 
 use super::calls::parties;
 use super::order::share_subscription;
