@@ -37,6 +37,7 @@
 //! | check the connection to the cluster | [`Handle::joined`], [`Contact`] |
 //! | authenticate and ban members | [`Identity`], [`Ban`] |
 //! | monitor a member | [`Handle::metrics`], [`status`] |
+//! | match an error, or keep a subscription in a field | [`error`](mod@error), [`stream`] |
 //! | run a custom state machine | [`machine`] |
 //!
 //! The manual is in the `docs/` directory of the repository. It has a tutorial, a guide with a complete application for

@@ -38,6 +38,7 @@
 //! | check the connection to the cluster | [`Handle::joined`], [`Contact`] |
 //! | authenticate and ban members | [`Identity`], [`Ban`] |
 //! | monitor a member | [`Handle::metrics`], [`status`] |
+//! | match an error, or keep a subscription in a field | [`error`](mod@error), [`stream`] |
 //! | share a port with the application | [`Transport`] |
 //! | run a custom state machine | [`machine`] |
 //!
