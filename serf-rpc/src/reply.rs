@@ -87,6 +87,10 @@ pub struct Member {
     /// Either it has only just started, or it runs without messaging. Sent by agents of swim only.
     #[serde(default, skip_serializing_if = "wire::is_false")]
     pub without_topics: bool,
+    /// Whether the member is alive, and has another version of messaging than the agent, so no event or query is sent to it. Sent by
+    /// agents of swim only.
+    #[serde(default, skip_serializing_if = "wire::is_false")]
+    pub other_version: bool,
     /// Whether the member is alive, and reports lasting packet loss. Sent by agents of swim only.
     #[serde(default, skip_serializing_if = "wire::is_false")]
     pub lossy: bool,
@@ -115,6 +119,7 @@ impl Member {
             identity: None,
             exited: false,
             without_topics: false,
+            other_version: false,
             lossy: false,
         }
     }

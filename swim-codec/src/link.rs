@@ -2,19 +2,22 @@
 //!
 //! Their kinds start at 64, and members that do not support links skip them.
 
+use crate::MemberId;
 use crate::frame::FrameWriter;
 use crate::message::{Malformed, messages};
 use crate::wire::Reader;
 
 mod kind {
     pub(super) const PAYLOAD: u8 = 64;
-    pub(super) const FRAGMENT: u8 = 65;
+    pub(super) const PACKET: u8 = 65;
     pub(super) const LINK: u8 = 66;
-    pub(super) const RECEIPT: u8 = 67;
-    pub(super) const RESUME: u8 = 68;
+    pub(super) const ACK: u8 = 67;
+    pub(super) const PROBE: u8 = 68;
     pub(super) const CHUNK: u8 = 69;
     pub(super) const GRANT: u8 = 70;
     pub(super) const ABANDON: u8 = 71;
+    pub(super) const GREETING: u8 = 72;
+    pub(super) const TUNNEL: u8 = 73;
 }
 
 /// A message on a link, borrowed from its frame.
@@ -23,32 +26,29 @@ mod kind {
 pub enum LinkMessage<'a> {
     /// Turns a stream into a link. Each side sends it first after the handshake.
     Open(LinkOpen),
+    /// Names the session that the link carries. Follows [`Open`](Self::Open).
+    Greeting(Greeting),
+    /// Asks the acceptor to connect the stream to this member, in place of a greeting.
+    Tunnel(MemberId),
+    /// Starts a packet of the session. Its records are the payloads, chunks, grants and abandons in the rest of the frame.
+    Packet {
+        /// Number of the packet on its lane, from 0.
+        number: u64,
+        /// Milliseconds since the packet was first written.
+        age: u32,
+    },
+    /// Confirms all packets before this one.
+    Ack {
+        /// Number of the packet that the sender expects next.
+        next: u64,
+    },
+    /// Requests an [`Ack`](Self::Ack) at once.
+    Probe,
     /// A complete payload of the program.
     Payload(&'a [u8]),
     /// A part of a payload that exceeds one frame. The last part has `left == 0`.
-    Fragment {
-        /// Number of bytes of the payload that follow in later fragments.
-        left: u32,
-        /// Content of this part.
-        bytes: &'a [u8],
-    },
-    /// Confirms that data has arrived on this link.
-    Receipt {
-        /// Number of complete payloads that have arrived.
-        received: u64,
-        /// Whether the sender asks for a receipt in return, to test the link.
-        is_probe: bool,
-    },
-    /// Continues another link on this one. Follows [`Open`](Self::Open).
-    Resume {
-        /// Id of the other link, which the sender no longer reads.
-        link: u64,
-        /// Number of complete payloads that have arrived on it.
-        received: u64,
-    },
-    /// A [`Fragment`](Self::Fragment) with the id of its payload, so that several payloads can be interleaved.
     Chunk {
-        /// Id of the payload, chosen by its sender.
+        /// Id of the payload, chosen by its sender, so that several payloads can be interleaved.
         id: u32,
         /// Number of bytes of the payload that follow in later chunks.
         left: u32,
@@ -71,26 +71,44 @@ pub enum LinkMessage<'a> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct LinkOpen {
-    /// Highest version of the messaging protocol that the sender supports.
+    /// Version of the sender's messaging protocol.
     pub version: u16,
     /// Number of the link among those between the two members.
     pub lane: u8,
-    /// Whether the dialer has no other link with this number, so that the acceptor's are half-open.
-    pub is_only: bool,
 }
 
 impl LinkOpen {
     /// Creates the parameters of the link `lane`.
     #[must_use]
     pub const fn new(version: u16, lane: u8) -> Self {
-        Self { version, lane, is_only: false }
+        Self { version, lane }
     }
 }
 
-/// Maximum number of bytes that a payload or fragment takes besides its content: kind, length, and `left`.
-pub const PAYLOAD_OVERHEAD: usize = 1 + 5 + 4;
-/// Maximum number of bytes that a chunk takes besides its content.
-pub const CHUNK_OVERHEAD: usize = PAYLOAD_OVERHEAD + 4;
+/// Identifies one end of a session. The two ends together identify the session.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct SessionEnd {
+    /// Random for each process.
+    pub run: u64,
+    /// Higher for each end that the process creates, from 1.
+    pub counter: u64,
+}
+
+/// What a member knows of its session with the peer when a link opens.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Greeting {
+    /// The sender's end.
+    pub own: SessionEnd,
+    /// The receiver's end that the sender knows. An [`Ack`](LinkMessage::Ack) in the same frame is meant for that one.
+    pub known: Option<SessionEnd>,
+    /// Set by a dialler whose link leads through a relay.
+    pub is_tunnel: bool,
+}
+
+/// Maximum number of bytes that a payload takes in a frame besides its content: its kind and its length.
+pub const PAYLOAD_OVERHEAD: usize = 1 + 3;
+/// The same for a chunk, a grant or an abandon.
+pub const CHUNK_OVERHEAD: usize = PAYLOAD_OVERHEAD + 8;
 
 messages! {
     /// An iterator over the messages of a link in a frame's body. Skips all other kinds, and ends after the first
@@ -101,37 +119,33 @@ messages! {
 
 #[inline]
 fn read(kind: u8, bytes: &[u8]) -> Result<Option<LinkMessage<'_>>, Malformed> {
+    if kind == kind::PAYLOAD { Ok(Some(LinkMessage::Payload(bytes))) } else { read_fields(kind, bytes) }
+}
+
+/// Accepts trailing bytes, because later releases may add fields.
+fn read_fields(kind: u8, bytes: &[u8]) -> Result<Option<LinkMessage<'_>>, Malformed> {
+    let short = |reader: &mut Reader<'_>| reader.array().map(u32::from_be_bytes);
+    let long = |reader: &mut Reader<'_>| reader.array().map(u64::from_be_bytes);
+    let end = |reader: &mut Reader<'_>| Ok(SessionEnd { run: long(reader)?, counter: long(reader)? });
+    let reader = &mut Reader::new(bytes);
     Ok(Some(match kind {
-        kind::PAYLOAD => LinkMessage::Payload(bytes),
-        kind::FRAGMENT => {
-            let (left, bytes) = bytes.split_first_chunk().ok_or(Malformed::Truncated)?;
-            LinkMessage::Fragment { left: u32::from_be_bytes(*left), bytes }
-        }
-        kind::LINK => {
-            let mut reader = Reader::new(bytes);
-            let version = u16::from_be_bytes(reader.array()?);
-            // Trailing bytes are accepted, because later versions may add fields.
-            LinkMessage::Open(LinkOpen { version, lane: reader.byte()?, is_only: reader.byte() == Ok(1) })
-        }
-        kind::RECEIPT => {
-            let mut reader = Reader::new(bytes);
-            LinkMessage::Receipt {
-                received: u64::from_be_bytes(reader.array()?),
-                is_probe: reader.byte()? == 1,
-            }
-        }
-        kind::RESUME => {
-            let mut reader = Reader::new(bytes);
-            let link = u64::from_be_bytes(reader.array()?);
-            LinkMessage::Resume { link, received: u64::from_be_bytes(reader.array()?) }
-        }
-        kind::CHUNK => {
-            let (id, bytes) = bytes.split_first_chunk().ok_or(Malformed::Truncated)?;
-            let (left, bytes) = bytes.split_first_chunk().ok_or(Malformed::Truncated)?;
-            LinkMessage::Chunk { id: u32::from_be_bytes(*id), left: u32::from_be_bytes(*left), bytes }
-        }
-        kind::GRANT => LinkMessage::Grant { id: u32::from_be_bytes(Reader::new(bytes).array()?) },
-        kind::ABANDON => LinkMessage::Abandon { id: u32::from_be_bytes(Reader::new(bytes).array()?) },
+        kind::LINK => LinkMessage::Open(LinkOpen::new(u16::from_be_bytes(reader.array()?), reader.byte()?)),
+        kind::GREETING => LinkMessage::Greeting(Greeting {
+            own: end(reader)?,
+            known: Some(end(reader)?).filter(|known| known.counter > 0),
+            is_tunnel: reader.byte()? == 1,
+        }),
+        kind::TUNNEL => LinkMessage::Tunnel(MemberId::from_bytes(reader.array()?)),
+        kind::PACKET => LinkMessage::Packet { number: long(reader)?, age: short(reader)? },
+        kind::ACK => LinkMessage::Ack { next: long(reader)? },
+        kind::PROBE => LinkMessage::Probe,
+        kind::CHUNK => LinkMessage::Chunk {
+            id: short(reader)?,
+            left: short(reader)?,
+            bytes: bytes.get(8..).unwrap_or_default(),
+        },
+        kind::GRANT => LinkMessage::Grant { id: short(reader)? },
+        kind::ABANDON => LinkMessage::Abandon { id: short(reader)? },
         _ => return Ok(None),
     }))
 }
@@ -143,32 +157,6 @@ impl FrameWriter<'_> {
         self.push_parts(kind::PAYLOAD, &[], parts)
     }
 
-    /// Appends a fragment, the concatenation of `parts`, of a payload of which `left` bytes follow in later fragments.
-    /// Returns `false`, and appends nothing, if it does not fit.
-    #[must_use]
-    pub fn push_fragment(&mut self, left: u32, parts: &[&[u8]]) -> bool {
-        self.push_parts(kind::FRAGMENT, &left.to_be_bytes(), parts)
-    }
-
-    /// Appends the message that turns a stream into a link. Returns `false`, and appends nothing, if it does not fit.
-    #[must_use]
-    pub fn push_link(&mut self, open: LinkOpen) -> bool {
-        let [high, low] = open.version.to_be_bytes();
-        self.push_parts(kind::LINK, &[high, low, open.lane], if open.is_only { &[&[1]] } else { &[] })
-    }
-
-    /// Appends a [`LinkMessage::Receipt`]. Returns `false`, and appends nothing, if it does not fit.
-    #[must_use]
-    pub fn push_receipt(&mut self, received: u64, is_probe: bool) -> bool {
-        self.push_parts(kind::RECEIPT, &received.to_be_bytes(), &[&[is_probe.into()]])
-    }
-
-    /// Appends a [`LinkMessage::Resume`]. Returns `false`, and appends nothing, if it does not fit.
-    #[must_use]
-    pub fn push_resume(&mut self, link: u64, received: u64) -> bool {
-        self.push_parts(kind::RESUME, &link.to_be_bytes(), &[&received.to_be_bytes()])
-    }
-
     /// Appends a [`LinkMessage::Chunk`], the concatenation of `parts`. Returns `false`, and appends nothing, if it does
     /// not fit.
     #[must_use]
@@ -176,16 +164,29 @@ impl FrameWriter<'_> {
         self.push_parts(kind::CHUNK, [id.to_be_bytes(), left.to_be_bytes()].as_flattened(), parts)
     }
 
-    /// Appends a [`LinkMessage::Grant`]. Returns `false`, and appends nothing, if it does not fit.
+    /// Appends a message of a link. Returns `false`, and appends nothing, if it does not fit.
     #[must_use]
-    pub fn push_grant(&mut self, id: u32) -> bool {
-        self.push_parts(kind::GRANT, &id.to_be_bytes(), &[])
-    }
-
-    /// Appends a [`LinkMessage::Abandon`]. Returns `false`, and appends nothing, if it does not fit.
-    #[must_use]
-    pub fn push_abandon(&mut self, id: u32) -> bool {
-        self.push_parts(kind::ABANDON, &id.to_be_bytes(), &[])
+    pub fn push_link(&mut self, message: LinkMessage<'_>) -> bool {
+        match message {
+            LinkMessage::Open(LinkOpen { version, lane }) => {
+                self.push_parts(kind::LINK, &version.to_be_bytes(), &[&[lane]])
+            }
+            LinkMessage::Greeting(Greeting { own, known, is_tunnel }) => {
+                let known = known.unwrap_or(SessionEnd { run: 0, counter: 0 });
+                let ends = [own.run, own.counter, known.run, known.counter].map(u64::to_be_bytes);
+                self.push_parts(kind::GREETING, ends.as_flattened(), &[&[is_tunnel.into()]])
+            }
+            LinkMessage::Tunnel(member) => self.push_parts(kind::TUNNEL, member.as_bytes(), &[]),
+            LinkMessage::Packet { number, age } => {
+                self.push_parts(kind::PACKET, &number.to_be_bytes(), &[&age.to_be_bytes()])
+            }
+            LinkMessage::Ack { next } => self.push_parts(kind::ACK, &next.to_be_bytes(), &[]),
+            LinkMessage::Probe => self.push_parts(kind::PROBE, &[], &[]),
+            LinkMessage::Payload(bytes) => self.push_payload(&[bytes]),
+            LinkMessage::Chunk { id, left, bytes } => self.push_chunk(id, left, &[bytes]),
+            LinkMessage::Grant { id } => self.push_parts(kind::GRANT, &id.to_be_bytes(), &[]),
+            LinkMessage::Abandon { id } => self.push_parts(kind::ABANDON, &id.to_be_bytes(), &[]),
+        }
     }
 
     fn push_parts(&mut self, kind: u8, fields: &[u8], parts: &[&[u8]]) -> bool {

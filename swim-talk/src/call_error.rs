@@ -252,6 +252,7 @@ impl From<SendError> for CallError {
             SendError::Full
             | SendError::Unreachable
             | SendError::UnknownMember
+            | SendError::OtherVersion
             | SendError::TooManyCalls
             | SendError::NotJoined
             | SendError::Leaving => CallErrorKind::Unreachable,

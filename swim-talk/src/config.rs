@@ -31,7 +31,7 @@ pub struct TalkConfig {
     pub long_messages: bool,
     /// Number of unread bytes at which a publisher waits for an inbox of this member with
     /// [`WhenFull::Wait`](crate::WhenFull::Wait): 1 to 64 MiB (1 MiB). For a distant publisher, use twice the bandwidth times
-    /// the round trip. A larger value is published in a register, which publishers before 0.9.0 ignore.
+    /// the round trip. A larger value is published in a register.
     pub backpressure_window: usize,
 }
 

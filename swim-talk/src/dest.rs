@@ -8,6 +8,7 @@ use swim_core::{Fact, Member, MemberId, Name};
 
 use crate::codec_error::CodecError;
 use crate::owners::ShardKey;
+use crate::version::OTHER_VERSION;
 
 /// The members that receive a message or a request.
 #[derive(Clone, Copy)]
@@ -237,6 +238,9 @@ pub enum SendError {
     /// The member is not alive, or does not exchange messages.
     #[error("no live member with this id exchanges messages")]
     UnknownMember,
+    /// The member runs a release with another version of messaging, such as 0.10.
+    #[error("the member {OTHER_VERSION}")]
+    OtherVersion,
     /// 65 536 calls are open, or have replies that were not read.
     #[error("too many calls are open: read or cancel some first")]
     TooManyCalls,

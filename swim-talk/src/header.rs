@@ -21,9 +21,9 @@ use crate::parts::PartNumber;
 use crate::schema::SchemaHash;
 use crate::topic::{TopicId, TopicKey};
 
-/// Version of this protocol: 2 has receipts, 3 chunks, and 4 a separate send budget for parts. A new header does not change it,
-/// because receivers skip unknown headers.
-pub(crate) const VERSION: u16 = 4;
+pub(crate) mod ids;
+pub(crate) mod names;
+
 /// Maximum length of a header, in bytes.
 pub(crate) const HEADER_MAX: usize = 64;
 /// Maximum number of times that a message is forwarded.
@@ -168,6 +168,10 @@ pub(crate) enum Header {
     WantGroups,
     /// The body has the groups of the sender.
     Groups,
+    /// The sender has declared the caller dead, and sends no response. The request may have run.
+    GivenUp { call: u32 },
+    /// The sender cannot dial the receiver, and asks it to dial this lane. Travels by datagram, or on the other lane.
+    WantLink { lane: u8 },
 }
 
 /// Terms of a request that any member may handle, and that is [returned](Header::Returned) if it has to wait.
@@ -232,7 +236,7 @@ impl SeqNo {
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Ids {
-    /// Number of parent topics that follow the header, with the [extensions](crate::earlier::ids) among them.
+    /// Number of parent topics that follow the header, with the [extensions](crate::header::ids) among them.
     pub(crate) parents: u8,
 }
 
@@ -282,6 +286,8 @@ impl Header {
             | Self::Decline { .. }
             | Self::WantGroups
             | Self::Groups
+            | Self::GivenUp { .. }
+            | Self::WantLink { .. }
             | Self::SchemaMismatch { .. } => 0,
         }
     }
@@ -337,7 +343,7 @@ pub(crate) enum Intent {
 pub(crate) enum Path {
     /// On a link between its sender and its reader.
     Direct,
-    /// Through a relay or a forwarder.
+    /// Through a forwarder.
     Forwarded,
 }
 
@@ -486,12 +492,16 @@ impl Payload {
         [&self.encoded_header[..self.encoded_len], &self.ids, &self.body]
     }
 
+    pub(crate) fn encoded_len(&self) -> usize {
+        self.encoded_len + self.ids.len() + self.body.len()
+    }
+
     /// Converts a message from this member to itself.
     pub(crate) fn into_received(self, local: MemberId) -> Received {
         let Content { header, ids, body, .. } = Arc::unwrap_or_clone(self.0);
         Received {
             peer: local,
-            link: LinkId::default(),
+            age: Duration::ZERO,
             from: local,
             epoch: None,
             is_proven: true,
@@ -509,15 +519,6 @@ impl Payload {
             Header::Forward { .. } => postcard::take_from_bytes(&self.body).ok().map(|(inner, _)| inner),
             header => Some(header),
         }
-    }
-
-    /// Returns whether this is the last hop of a message without a sequence number that a forwarder has left to a relay. Later
-    /// ones can overtake it once the forwarder reaches the receiver, which could not detect that.
-    pub(crate) fn is_passed_on_unnumbered(&self) -> bool {
-        // The hop of the forwarder itself is the second.
-        matches!(self.header, Header::Forward { hops: 3.., to: 0, .. })
-            && self.cargo == Cargo::Foreign
-            && matches!(self.inner_header(), Some(Header::Tell { number, .. }) if number == SeqNo::default())
     }
 
     /// Returns the number of the call if this is a request, also if it is a forwarded one.
@@ -545,6 +546,7 @@ impl Payload {
             | Header::End { call, .. }
             | Header::Error { call }
             | Header::Ack { call }
+            | Header::GivenUp { call }
             | Header::Returned { call } => Some(call),
             _ => None,
         }
@@ -633,17 +635,13 @@ pub(crate) fn decode_topics(ids: &[u8]) -> impl Iterator<Item = TopicKey> + Clon
     ids.as_chunks().0.iter().map(|id| TopicKey::from_be_bytes(*id))
 }
 
-/// Identifies a link at this member. A link that resumes a stalled one keeps its id.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-pub(crate) struct LinkId(pub(crate) u64);
-
 /// A received message.
 #[derive(Debug)]
 pub(crate) struct Received {
     /// Member at the other end of the link.
     pub(crate) peer: MemberId,
-    /// The link on which it has arrived; the default for a message of this member to itself.
-    pub(crate) link: LinkId,
+    /// Time since its sender has first written it. It is 0 unless a link has broken since.
+    pub(crate) age: Duration,
     /// Author of the message: the peer, unless it was forwarded.
     pub(crate) from: MemberId,
     /// Epoch of `from` in the handshake of the link; `None` unless it came on a link of its author.
@@ -679,7 +677,7 @@ impl Received {
         }
         Some(Self {
             peer,
-            link: LinkId::default(),
+            age: Duration::ZERO,
             from: peer,
             epoch: None,
             is_proven: false,
@@ -696,7 +694,7 @@ impl Received {
         let message = Self::decode(self.peer, &self.body, |from, to| self.body.slice(from..to))?;
         match message.header {
             Header::Forward { .. } => None,
-            _ => Some(Self { from: MemberId::from_bytes(author), link: self.link, ..message }),
+            _ => Some(Self { from: MemberId::from_bytes(author), age: self.age, ..message }),
         }
     }
 

@@ -13,6 +13,7 @@ use crate::store::StoreError;
 use crate::talk::Talk;
 pub use crate::topic::NAME_MAX;
 use crate::topic::TopicId;
+pub use crate::version::{VERSION, has_other_version};
 
 share_methods! {
     trait TalkInternals for Talk {
@@ -23,7 +24,6 @@ share_methods! {
         fn broadcast_named(self: &mut Self, now: Instant, topic: TopicId, name: &str, body: Bytes) -> Result<Stamp, SendError>;
         fn take_deliveries(self: &mut Self, now: Instant, inbox: InboxId, deliveries: &mut Deliveries);
         fn confirm_reading(self: &mut Self, now: Instant, inbox: InboxId);
-        fn relayed_members(self: &Self) -> impl Iterator<Item = MemberId>;
         fn name_inbox(self: &mut Self, inbox: InboxId, name: &str);
         fn report_unreadable(self: &mut Self, inbox: InboxId, from: MemberId, why: &CodecError);
         fn carries_messages(self: &Self, stream: StreamId) -> bool;

@@ -165,7 +165,6 @@ mod config;
 mod context;
 mod deadline;
 mod dest;
-mod earlier;
 mod flush_error;
 mod groups;
 mod header;
@@ -193,6 +192,7 @@ mod subscriptions;
 mod talk;
 mod topic;
 mod typed;
+mod version;
 
 pub use bytes::Bytes;
 pub use call_error::{CallError, CallErrorKind};

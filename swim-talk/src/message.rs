@@ -89,9 +89,8 @@ impl Message {
     /// Returns whether only [`from`](Self::from) can have written this message.
     ///
     /// That requires an [identity](swim_core::Identity) on both sides, unless it is this member itself. It is `false`
-    /// for all forwarded messages, whose author any member can forge: broadcasts, messages to more members than
-    /// [`TalkConfig::max_direct`](crate::TalkConfig::max_direct), and those that were relayed around a broken
-    /// connection.
+    /// for all forwarded messages, whose author any member can forge: broadcasts, and messages to more members than
+    /// [`TalkConfig::max_direct`](crate::TalkConfig::max_direct).
     #[must_use]
     pub fn is_proven(&self) -> bool {
         self.is_proven

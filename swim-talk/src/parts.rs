@@ -12,9 +12,6 @@
 //!
 //! A fixed window would limit a response to one window per round trip. So on a long link the caller tunes it as Linux tunes
 //! the receive buffer of TCP, to twice what the program reads in a round trip. See [`Tuning`].
-//!
-//! Before 0.10, a member queues parts and messages within one limit of 4 MiB, and drops the messages that do not fit. Its
-//! handlers can use all their credit at once, so the caller keeps the sum of their windows below that; see [`shared_queue_window`].
 
 use core::time::Duration;
 
@@ -33,27 +30,13 @@ pub(crate) const GROWTH_MAX: u64 = 64 << 20;
 /// mostly the delay of schedulers.
 const LONG_ROUND_TRIP: Duration = Duration::from_millis(5);
 
-/// Number of responses from one member before 0.10 beyond which their windows shrink no further. Otherwise many idle ones would
-/// stall one that is busy.
-pub(crate) const SHARING_MAX: usize = 12;
-
-/// Returns the maximum window of each of so many responses from a member whose parts and messages share a queue, in bytes.
-pub(crate) fn shared_queue_window(responses: usize) -> u64 {
-    match responses {
-        // Nearly the 4 MiB per round trip that TCP carries with the default buffers of Linux.
-        0 | 1 => 7 << 19,
-        // Each can exceed its window by one part, so several get less in all.
-        _ => (3 << 20) / responses.min(SHARING_MAX) as u64,
-    }
-}
-
 /// Returns the number of bytes that a part uses of the window. Not only its length, so that empty parts are limited,
 /// too.
 pub(crate) fn part_size(body: &[u8]) -> u64 {
     body.len() as u64 + 64
 }
 
-/// Number of a part, from 0. A gap shows that parts were lost with a link.
+/// Number of a part, from 0. A gap shows that parts were lost with a session.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct PartNumber(u32);
 
@@ -105,8 +88,6 @@ pub(crate) struct ReadContext {
     pub(crate) pinged: Option<Duration>,
     /// Number of bytes by which the window may grow beyond its [reservation](ReceivedParts::reserved).
     pub(crate) spare: u64,
-    /// Maximum window, in bytes, if the member needs [one](shared_queue_window).
-    pub(crate) window_max: Option<u64>,
 }
 
 /// A reason to end a response.
@@ -151,7 +132,6 @@ impl ReceivedParts {
         self.read = self.received.min(self.read + size);
         self.tuning.has_kept_up |= self.read == self.received;
         let share = TOTAL_WINDOW / context.members.max(1) as u64;
-        let share = share.min(context.window_max.unwrap_or(u64::MAX));
         let growth_max = share.saturating_sub(WINDOW);
         self.tuning.resize(self.read, growth_max, context);
         // A grown window is renewed as often as the usual one, so that nearly all of it is in flight.
@@ -255,7 +235,7 @@ mod tests {
     use super::*;
 
     /// Returns the largest window of an eager reader on a link that carries all credit in one round trip.
-    fn largest_window(window_max: Option<u64>) -> u64 {
+    fn largest_window() -> u64 {
         let (mut parts, mut now) = (ReceivedParts::default(), Instant::ZERO);
         let (mut credit, mut largest) = (INITIAL_WINDOW, 0);
         for _ in 0..20 {
@@ -264,7 +244,7 @@ mod tests {
             while parts.received < arriving {
                 assert_eq!(parts.add(now, INITIAL_WINDOW, 0), Ok(()));
                 let spare = GROWTH_MAX - parts.reserved();
-                let context = ReadContext { now, members: 1, pinged: None, spare, window_max };
+                let context = ReadContext { now, members: 1, pinged: None, spare };
                 credit = parts.on_read(INITIAL_WINDOW, context).unwrap_or(credit);
                 largest = largest.max(credit - parts.read);
             }
@@ -273,9 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn the_windows_at_a_member_with_one_queue_leave_room_for_its_messages() {
-        assert_eq!(largest_window(None), TOTAL_WINDOW);
-        let sum = |responses| largest_window(Some(shared_queue_window(responses))) * responses as u64;
-        assert_eq!([1, 2, 4, 12, 24].map(sum), [7 << 19, 3 << 20, 3 << 20, 3 << 20, 6 << 20]);
+    fn the_window_on_a_long_link_grows_to_the_total_and_no_further() {
+        assert_eq!(largest_window(), TOTAL_WINDOW);
     }
 }

@@ -8,7 +8,6 @@ use core::time::Duration;
 use bytes::Bytes;
 use swim_core::{Instant, MemberId};
 
-use crate::header::LinkId;
 use crate::message::{Message, Request, RequestId, TraceContext};
 use crate::parts::SentParts;
 use crate::schema::SenderSchema;
@@ -34,7 +33,6 @@ pub(crate) struct OpenRequest {
     pub(crate) is_proven: bool,
     /// The member that sent or forwarded the request, and receives the response.
     pub(crate) peer: MemberId,
-    pub(crate) link: LinkId,
     /// Number chosen by the peer; `None` for a message that is handled like a request, and gets no response.
     pub(crate) call: Option<u32>,
     pub(crate) topic: TopicId,
@@ -53,14 +51,14 @@ pub(crate) struct OpenRequest {
     pub(crate) attachment: Attachment,
 }
 
-/// How a request depends on the link to its caller.
+/// How a request depends on its caller.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Attachment {
-    /// It is cancelled if the link breaks.
+    /// It is cancelled if its caller is gone.
     Attached,
     /// It is detached then, because its caller has set [`run_to_end`](crate::CallOptions::run_to_end).
     Detachable,
-    /// The link has broken. The request runs until its deadline, and its replies are dropped.
+    /// Its caller is gone. The request runs until its deadline, and its replies are dropped.
     Detached,
 }
 

@@ -25,15 +25,17 @@ counters! {
     messages_sent,
     /// Links established, in either direction.
     links_opened,
-    /// Links that broke.
+    /// Links that broke. Their messages continue on the next one.
     links_broken,
-    /// Links that made no progress, and were replaced without losing a message.
+    /// Links that made no progress, and were replaced.
     links_replaced,
-    /// Links rejected because of a limit.
+    /// Links rejected because of a limit, or because of another version of messaging.
     links_refused,
-    /// Messages lost with a link, because the member could not be reached, or in a full queue while they were forwarded.
+    /// Tunnels that this member has opened for two others that cannot reach each other.
+    tunnels_relayed,
+    /// Messages lost because their receiver has restarted or stayed dead, or in a full queue while they were forwarded.
     messages_lost,
-    /// Long messages of which only a part was received, because their link ended.
+    /// Long messages of which only a part was received, because their sender has ended.
     messages_cut,
     /// Messages rejected because a queue was full.
     queues_full,
@@ -47,8 +49,6 @@ counters! {
     headers_unknown,
     /// Received messages without an inbox for their topic.
     topics_unknown,
-    /// Topics that were opened while this member had 252 others. Members of releases before 0.4 do not see them.
-    topics_hidden,
     /// Messages dropped because an inbox was full.
     inboxes_full,
     /// Messages of other members that an inbox has reported as missed.

@@ -1,7 +1,7 @@
 //! The topics of all members. Without a broker, each sender selects the receivers itself.
 //!
-//! Each member publishes its topics in its registers `talk/0` to `talk/7`. A member without `talk/0` does not exchange
-//! messages. Some [peers](crate::earlier) read only the first four, so those are filled first.
+//! Each member publishes its topics in its registers `talk/50` to `talk/57`. A member without `talk/50` exchanges no messages of this
+//! [version](crate::version).
 //!
 //! ```text
 //! register = flags (u64) · topics, ascending (u64 each) · with 32 to 62 topics: trailer (u56)
@@ -11,11 +11,10 @@
 //! |---|---|
 //! | 0 to 62, one for each topic | the subscriber uses backpressure: senders wait until it has read |
 //! | 31 to 61, with at most 31 topics | the member only receives messages on the topic, and serves no requests |
-//! | 62, with 1 to 62 topics | the member returns requests that wait, and reports reads for a whole prefix |
-//! | 63 of `talk/0` | the member accepts broadcasts, and forwards messages |
+//! | 62 of a `talk/50` without topics | the member leaves |
+//! | 63 of `talk/50` | the member accepts broadcasts, and forwards messages |
 //!
-//! The trailer has the flags for receiving only, of the first 56 topics. It is shorter than a topic, so a peer that does
-//! not know it skips it.
+//! The trailer has the flags for receiving only, of the first 56 topics.
 //!
 //! Beyond 224 topics, registers have no room for some of these flags. If a topic that is not served lacks its flag, the member lists the
 //! served topics of that register in another one, from `talk/110` on. The list has fingerprints and not positions, because
@@ -31,18 +30,19 @@ use core::time::Duration;
 use swim_core::{Instant, Member, MemberId, Node, RegisterError, State};
 
 use crate::config::{WINDOW, WINDOW_MAX};
-use crate::earlier::{Ability, Sign, can};
 use crate::topic::{TopicId, TopicKey};
+use crate::version::FIRST_REGISTER;
 
-const REGISTERS: [&str; 8] = ["talk/0", "talk/1", "talk/2", "talk/3", "talk/4", "talk/5", "talk/6", "talk/7"];
+const REGISTERS: [&str; 8] =
+    [FIRST_REGISTER, "talk/51", "talk/52", "talk/53", "talk/54", "talk/55", "talk/56", "talk/57"];
 /// For each of those, the register with the fingerprints of its served topics.
 const SERVED: [&str; REGISTERS.len()] =
     ["talk/110", "talk/111", "talk/112", "talk/113", "talk/114", "talk/115", "talk/116", "talk/117"];
 /// The register with a [`backpressure_window`](crate::TalkConfig::backpressure_window) above the default. A number, because all
 /// releases hide those from programs.
 pub(crate) const BACKPRESSURE_WINDOW: &str = "talk/102";
-/// Number of registers that all peers read.
-const READ_BY_ALL: usize = 4;
+/// Number of registers that are filled before the others are used, because the tags of the program need registers, too.
+const FILLED_FIRST: usize = 4;
 /// Maximum number of topics in a register.
 const TOPICS_MAX: usize = 63;
 /// Maximum number of topics in a register whose first word has room for the flags of served topics.
@@ -53,8 +53,6 @@ const TOPICS_IN_TRAILER: usize = 8 * TRAILER_LEN;
 const FORWARDS: u64 = 1 << 63;
 /// Flag of a first register without topics: the member has removed them, because it leaves.
 const LEAVES: u64 = 1 << 62;
-/// Flag of a register with 1 to 62 topics; see [`Sign::Registers`].
-const SHARES_WORK: u64 = 1 << 62;
 /// Time after a leave within which a member is expected back, and after a restart within which it is expected to serve again.
 pub(crate) const RESTART_TIME: Duration = Duration::from_secs(30);
 /// Minimum time between two collections of the receivers of a topic, for each member that they have to look at, and its maximum.
@@ -118,8 +116,6 @@ pub(crate) struct Receiver {
     pub(crate) serves: bool,
     /// Whether both members have a zone, and they differ.
     pub(crate) in_other_zone: bool,
-    /// Whether it accepts requests with [`LateBinding`](crate::header::LateBinding).
-    pub(crate) binds_late: bool,
     /// The parent topic whose window it shares with all topics below that.
     pub(crate) shared_window: Option<TopicKey>,
 }
@@ -162,14 +158,6 @@ pub(crate) fn may_restart(now: Instant, member: &Member<'_>, topic: &TopicId) ->
 /// Returns whether a member has left, or has removed its topics to do so.
 pub(crate) fn is_leaving(member: &Member<'_>) -> bool {
     member.state() == State::Left || member.register(REGISTERS[0]) == Some(&(FORWARDS | LEAVES).to_be_bytes())
-}
-
-/// Returns whether a member has the flag [`SHARES_WORK`].
-fn shares_work(member: &Member<'_>) -> bool {
-    REGISTERS.iter().map_while(|register| member.register(register)).any(|value| {
-        let Some((flags, topics)) = value.split_first_chunk() else { return false };
-        (1..TOPICS_MAX).contains(&(topics.len() / 8)) && u64::from_be_bytes(*flags) & SHARES_WORK != 0
-    })
 }
 
 fn window_of(member: &Member<'_>) -> u64 {
@@ -215,9 +203,6 @@ fn encode(topics: &BTreeMap<TopicKey, LocalTopic>, mut flags: u64) -> Vec<u8> {
     if topics.len() <= TOPICS_WITH_SERVED {
         flags |= not_served << TOPICS_WITH_SERVED;
     }
-    if (1..TOPICS_MAX).contains(&topics.len()) {
-        flags |= SHARES_WORK;
-    }
     let mut value: Vec<u8> =
         [flags].iter().chain(topics.keys()).flat_map(|word| word.to_be_bytes()).collect();
     // Also without any flag in it: closing an inbox must not need more room. A full register has none for it.
@@ -242,8 +227,8 @@ impl Subscriptions {
         topic: TopicKey,
         usage: Usage,
     ) -> Result<(), RegisterError> {
-        let has_common_room = self.local[..READ_BY_ALL].iter().any(|topics| topics.len() < TOPICS_MAX);
-        let usable = if has_common_room { &self.local[..READ_BY_ALL] } else { &self.local[..] };
+        let has_common_room = self.local[..FILLED_FIRST].iter().any(|topics| topics.len() < TOPICS_MAX);
+        let usable = if has_common_room { &self.local[..FILLED_FIRST] } else { &self.local[..] };
         let with_room = |max| usable.iter().position(|topics| topics.len() < max);
         // A topic never moves: registers are gossiped separately, so others might find it in neither for a moment.
         let candidates = match self.local.iter().position(|topics| topics.contains_key(&topic)) {
@@ -274,11 +259,6 @@ impl Subscriptions {
             // Fails only while the node leaves, which removes its registers anyway.
             let _written = self.write(node, now, register);
         }
-    }
-
-    /// Returns the number of topics that not all peers see.
-    pub(crate) fn hidden(&self) -> usize {
-        self.local[READ_BY_ALL..].iter().map(BTreeMap::len).sum()
     }
 
     /// Removes all topics, because this member leaves.
@@ -452,15 +432,13 @@ impl Receivers {
                 (Some(local), Some(zone)) => zone != local,
                 _ => false,
             };
-            let sign = Sign::Registers { has_flag: shares_work(&member) };
             receivers.members.push(Receiver {
                 id: member.name().id(),
                 backpressure,
                 window: if backpressure { window_of(&member) } else { WINDOW },
                 serves,
                 in_other_zone,
-                binds_late: can(sign, Ability::LateBinding),
-                shared_window: if can(sign, Ability::SharedWindows) { shared_window } else { None },
+                shared_window,
             });
         }
         receivers

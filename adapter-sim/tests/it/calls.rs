@@ -210,7 +210,8 @@ fn a_stream_that_survives_its_caller_ends_with_its_credit_and_fails_no_flush() {
         cluster.spawn("server", move |cluster| async move {
             let handle = cluster.clone();
             cluster.serve_many(&ROWS, 1, move |rows, mut sender| {
-                let pause = handle.sleep(secs(1));
+                // Until the caller is known to be gone.
+                let pause = handle.sleep(secs(10));
                 async move {
                     sender.send(&0).await?;
                     pause.await;
@@ -221,7 +222,7 @@ fn a_stream_that_survives_its_caller_ends_with_its_credit_and_fails_no_flush() {
                     Ok(())
                 }
             })?;
-            cluster.sleep(secs(5)).await;
+            cluster.sleep(secs(15)).await;
             assert_eq!(cluster.with(|talk, _| talk.load().handlers_running), 0);
             flushed.set(Some(cluster.flush(secs(1)).await.is_ok()));
             pending().await
@@ -234,7 +235,7 @@ fn a_stream_that_survives_its_caller_ends_with_its_credit_and_fails_no_flush() {
             cluster.abort();
             Ok(())
         });
-        cluster.run_for(secs(10));
+        cluster.run_for(secs(20));
         assert_eq!((complete.load(Relaxed), flushed.get()), (completes, Some(true)));
     }
 }

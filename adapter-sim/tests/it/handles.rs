@@ -221,27 +221,6 @@ fn a_warning_about_messages_names_its_subject_and_its_member() {
 }
 
 #[test]
-fn the_first_topic_that_early_releases_do_not_see_is_a_warning() {
-    for (topics, warnings) in [(252, 0), (253, 1), (300, 1)] {
-        let (log, writer) = std::io::pipe().expect("a pipe");
-        let subscriber = tracing_subscriber::fmt().with_ansi(false).with_writer(Arc::new(writer));
-        let logging = subscriber.finish().set_default();
-        let mut cluster = Cluster::new(7);
-        cluster.spawn("alice", move |cluster| async move {
-            let topics = (0..topics).map(|number| Topic::<String>::named(number.to_string()));
-            let _open: Vec<_> = topics
-                .map(|topic| cluster.subscribe(&[&topic], SubscribeOptions::new()).expect("room"))
-                .collect();
-            for_ever().await
-        });
-        cluster.run_for(Duration::from_secs(1));
-        drop(logging);
-        let text = std::io::read_to_string(log).expect("text");
-        assert_eq!(text.matches("over 252 topics").count(), warnings, "{text}");
-    }
-}
-
-#[test]
 fn lost_messages_to_a_served_topic_are_a_warning_each_time_their_number_gains_a_digit() {
     const JOBS: Topic<u32> = Topic::new("jobs");
     let (log, writer) = std::io::pipe().expect("a pipe");

@@ -36,6 +36,7 @@ pub(crate) fn all(node: &Node, departures: &Departures, now: Instant) -> Vec<Mem
         // The report of loss is the only reserved register that is not for messaging.
         let reserved = member.registers().filter(|(key, _)| swim_core::is_reserved(key)).count();
         listed.without_topics = status == Status::Alive && reserved == usize::from(member.is_lossy());
+        listed.other_version = status == Status::Alive && swim_talk::internal::has_other_version(&member);
         listed.identity = match node.keyring().is_banned(member.name().id()) {
             true => Some("banned".into()),
             // An application can set this register to any text.

@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use swim_core::{Addr, Instant, Machine, StreamId, StreamInput, Transmit};
 
-use crate::engine::streams::Streams;
 use crate::engine::trace::Trace;
 use crate::{Cluster, Machines, Network, NodeId, Seed, TraceHash};
 
@@ -58,8 +57,6 @@ pub struct Step<'a, M: Machine> {
     /// All machines, including this one.
     pub machines: &'a Machines<M>,
     pub(crate) trace: &'a Trace,
-    #[cfg_attr(not(feature = "scenarios"), allow(dead_code, reason = "only the laws of messages read it"))]
-    pub(crate) streams: &'a Streams,
 }
 
 impl<M: Machine> Step<'_, M> {

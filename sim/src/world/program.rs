@@ -18,7 +18,6 @@ use swim_core::{
     Transmit,
 };
 use swim_talk::internal::SubscribeInternals as _;
-use swim_talk::internal::TalkInternals as _;
 use swim_talk::{Bytes, Message, StoreConfig, SubscribeOptions, Talk, TalkConfig, TopicId};
 
 use crate::laws::HasNode;
@@ -307,11 +306,6 @@ impl Program {
     /// Returns the time of its last step, by the clock of its host.
     pub(crate) fn clock(&self) -> Instant {
         self.now
-    }
-
-    /// Returns the members to which messages may currently take a relay.
-    pub(crate) fn relayed_members(&self) -> impl Iterator<Item = u32> {
-        self.talk.relayed_members().filter_map(|id| self.members.get(&id).copied())
     }
 
     pub(crate) fn perform(&mut self, now: Instant, command: &ProgramCommand) {

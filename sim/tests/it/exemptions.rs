@@ -195,14 +195,30 @@ fn a_new_member_fetches_an_old_write_in_time() {
     );
 }
 
-/// The responses to the dials of `n5` go to its old address, so `n0` relays its calls.
 #[test]
-fn a_request_may_be_lost_with_its_relay() {
-    let text = "cluster 6 with links loss 1 %\nrun 2 s\nat 0 ms ask n5 -> n4\nat 4 ms readdress n5\n\
-                at 4 s ask n5 -> n4\nat 0 s bounce n0 down 0 s\nrun 10 s";
-    let outcome = run(text);
-    assert_eq!(outcome.explanation, None);
-    assert!(outcome.judgements.needed("begun", Exemption::Crash) > 0);
+fn accidents_of_connections_between_running_members_need_no_exemption() {
+    for text in [
+        // An idle connection closes while a message is written to it.
+        "cluster 2 with links 100 ms\nrun 10 s\ntell n0 -> n1 1\nrun 60.65 s\ntell n0 -> n1 1\nflush n0\nrun 5 s",
+        // A slow relay, and then a direct connection again.
+        "cluster 3 with inbox waits\nrun 10 s\nlink n2 -> n1 400 ms\nlink n0 -> n1 loss 100 %\n\
+             tell n0 -> everyone 1000 of 8 B every 100 ms\nrun 8 s\nlink n0 -> n1 1 ms\nrun 90 s",
+        // A member learns that it was declared dead.
+        "cluster 3 with inbox waits\nrun 10 s\nisolate n2 for 40 s\nrun 39 s\nlink n0 -> n1 loss 20 %\n\
+             tell n0 -> everyone 300 of 8 B every 50 ms\nrun 20 s",
+        // A connection stalls during its handshake.
+        "cluster 2 with inbox waits\nrun 10 s\nlinks 100 ms\npublish n1\npublish n0 10 of 60 KB\nrun 550 ms\n\
+             blackhole n1\nrun 20 s\npublish n0\nrun 5 s",
+        // The dials to an old address are refused.
+        "cluster 2 with inbox waits, links 20 ms\nrun 10 s\nreaddress n1\ntell n0 -> everyone 80 of 100 B every 100 ms\n\
+             run 20 s",
+    ] {
+        for seed in depth::cases(0..20) {
+            let scenario = Scenario::parse("test", text, None).expect("a valid scenario");
+            let outcome = scenario.run(seed, Vec::new(), Vec::new(), &mut |_| {});
+            assert_eq!(outcome.explanation, None, "seed {seed}:\n{text}");
+        }
+    }
 }
 
 #[depth::large_test]
@@ -254,15 +270,6 @@ fn a_join_exempts_no_forwarded_message_that_was_missed_before() {
 /// Returns the law that a known issue violates, and a scenario in which it does so for some seed.
 fn reproduction(issue: Exemption) -> (&'static str, &'static str) {
     match issue {
-        Exemption::CrossedClose => (
-            "flush",
-            "cluster 2 with links 100 ms\nrun 10 s\ntell n0 -> n1 1\nrun 60.65 s\ntell n0 -> n1 1\nflush n0\nrun 5 s",
-        ),
-        Exemption::OvertakenRelay => (
-            "wait",
-            "cluster 3 with inbox waits\nrun 10 s\nlink n2 -> n1 400 ms\nlink n0 -> n1 loss 100 %\n\
-             tell n0 -> everyone 1000 of 8 B every 100 ms\nrun 8 s\nlink n0 -> n1 1 ms\nrun 90 s",
-        ),
         Exemption::LostForward => (
             "count",
             "cluster 4 with max_direct 2\nrun 10 s\npublish n2\nrun 500 ms\npublish n2\nreset n0\nflush n2\nfinish n2\n\
@@ -273,25 +280,10 @@ fn reproduction(issue: Exemption) -> (&'static str, &'static str) {
             "cluster 4 with max_direct 2, links loss 6 %\nat 0 s tell everyone -> everyone 3 every 15 ms\n\
              at 0 s leave n3 with a job of 0 s\nexpect recovery",
         ),
-        Exemption::ReplacedLinks => (
-            "wait",
-            "cluster 3 with inbox waits\nrun 10 s\nisolate n2 for 40 s\nrun 39 s\nlink n0 -> n1 loss 20 %\n\
-             tell n0 -> everyone 300 of 8 B every 50 ms\nrun 20 s",
-        ),
         Exemption::DroppedFarewell => (
             "count",
             "cluster 2\nrun 10 s\nthrottle 32 KB for 5 s\ntell n1 -> n0 1 of 1 MB\nlinks loss 60 %\nfinish n1 within 500 ms\n\
              run 10 s\nexpect recovery",
-        ),
-        Exemption::StalledHandshake => (
-            "wait",
-            "cluster 2 with inbox waits\nrun 10 s\nlinks 100 ms\npublish n1\npublish n0 10 of 60 KB\nrun 550 ms\n\
-             blackhole n1\nrun 20 s\npublish n0\nrun 5 s",
-        ),
-        Exemption::OldAddress => (
-            "wait",
-            "cluster 2 with inbox waits, links 20 ms\nrun 10 s\nreaddress n1\ntell n0 -> everyone 80 of 100 B every 100 ms\n\
-             run 20 s",
         ),
         Exemption::StalledForward => (
             "done",

@@ -3,8 +3,8 @@
 use proptest::prelude::*;
 use swim_codec::limits::STREAM_FRAME_MAX;
 use swim_codec::{
-    BadFrameLength, LinkMessage, LinkMessages, LinkOpen, Message, Nack, Nonce, PAYLOAD_OVERHEAD,
-    STREAM_PREFIX_LEN, StreamDecoder,
+    BadFrameLength, Greeting, LinkMessage, LinkMessages, LinkOpen, Message, Nack, Nonce, PAYLOAD_OVERHEAD,
+    STREAM_PREFIX_LEN, SessionEnd, StreamDecoder,
 };
 
 use crate::samples::{any_message, cluster, header, keyrings, sealed};
@@ -124,33 +124,44 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(depth::property_cases(256)))]
 
     #[test]
-    fn a_payload_is_the_concatenation_of_its_parts(parts in prop::collection::vec(prop::collection::vec(any::<u8>(), 0..300), 0..4), left: u32) {
+    fn a_payload_is_the_concatenation_of_its_parts(parts in prop::collection::vec(prop::collection::vec(any::<u8>(), 0..300), 0..4)) {
         let (parts, whole) = (parts.iter().map(Vec::as_slice).collect::<Vec<_>>(), parts.concat());
         for mut keyring in keyrings() {
             let mut frame = Vec::new();
             let mut writer = keyring.frame(&header(), 4_000, &mut frame);
-            assert!(writer.push_payload(&parts) && writer.push_fragment(left, &parts));
+            assert!(writer.push_payload(&parts));
             writer.seal();
             let frame = keyring.open(cluster(), &mut frame).unwrap();
             let read: Vec<_> = LinkMessages::new(frame.body).map(Result::unwrap).collect();
-            prop_assert_eq!(read, [LinkMessage::Payload(&whole), LinkMessage::Fragment { left, bytes: &whole }]);
+            prop_assert_eq!(read, [LinkMessage::Payload(&whole)]);
         }
     }
 
     #[test]
-    fn chunks_grants_and_abandons_keep_their_id(bytes in prop::collection::vec(any::<u8>(), 0..300), id: u32, left: u32) {
+    fn each_message_of_a_link_is_read_as_it_was_written(bytes in prop::collection::vec(any::<u8>(), 0..300), id: u32, left: u32, number: u64, is_tunnel: bool) {
+        let end = SessionEnd { run: number, counter: u64::from(id) + 1 };
+        let messages = [
+            LinkMessage::Chunk { id, left, bytes: &bytes },
+            LinkMessage::Grant { id },
+            LinkMessage::Abandon { id },
+            LinkMessage::Greeting(Greeting { own: end, known: None, is_tunnel }),
+            LinkMessage::Greeting(Greeting { own: end, known: Some(SessionEnd { run: !number, ..end }), is_tunnel }),
+            LinkMessage::Tunnel(swim_codec::MemberId::from_bytes(number.to_be_bytes())),
+            LinkMessage::Packet { number, age: left },
+            LinkMessage::Ack { next: number },
+            LinkMessage::Probe,
+        ];
         for mut keyring in keyrings() {
             let mut frame = Vec::new();
             let mut writer = keyring.frame(&header(), 4_000, &mut frame);
             let before = writer.remaining();
-            assert!(writer.push_chunk(id, left, &[&bytes]));
+            assert!(writer.push_link(messages[0]));
             prop_assert!(before - writer.remaining() <= bytes.len() + swim_codec::CHUNK_OVERHEAD);
-            assert!(writer.push_grant(id) && writer.push_abandon(id));
+            assert!(messages[1..].iter().all(|&message| writer.push_link(message)));
             writer.seal();
             let frame = keyring.open(cluster(), &mut frame).unwrap();
             let read: Vec<_> = LinkMessages::new(frame.body).map(Result::unwrap).collect();
-            let chunk = LinkMessage::Chunk { id, left, bytes: &bytes };
-            prop_assert_eq!(read, [chunk, LinkMessage::Grant { id }, LinkMessage::Abandon { id }]);
+            prop_assert_eq!(read, messages);
         }
     }
 
@@ -166,7 +177,9 @@ fn membership_and_link_messages_are_independent() {
     for mut keyring in keyrings() {
         let mut frame = Vec::new();
         let mut writer = keyring.frame(&header(), 200, &mut frame);
-        assert!(writer.push_link(open) && writer.push(&NACK) && writer.push_payload(&[b"hi"]));
+        assert!(
+            writer.push_link(LinkMessage::Open(open)) && writer.push(&NACK) && writer.push_payload(&[b"hi"])
+        );
         writer.seal();
         let frame = keyring.open(cluster(), &mut frame).unwrap();
         assert_eq!(frame.messages().collect::<Vec<_>>(), [Ok(NACK)]);
@@ -182,8 +195,8 @@ fn a_payload_that_does_not_fit_leaves_the_frame_unchanged() {
             let (bytes, mut frame) = (vec![7; len], Vec::new());
             let budget = keyring.overhead() + len + PAYLOAD_OVERHEAD;
             let mut writer = keyring.frame(&header(), budget, &mut frame);
-            assert!(!writer.push_fragment(0, &[&bytes, &[0; PAYLOAD_OVERHEAD]]) && writer.is_empty());
-            assert!(writer.push_fragment(0, &[&bytes]), "PAYLOAD_OVERHEAD is too small");
+            assert!(!writer.push_payload(&[&bytes, &[0; PAYLOAD_OVERHEAD]]) && writer.is_empty());
+            assert!(writer.push_payload(&[&bytes]), "PAYLOAD_OVERHEAD is too small");
         }
     }
 }

@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 
 use swim_codec::{
     Ack, Addr, Buckets, ChannelMessage, Claim, Digest, Echo, Fingerprint, FrameWriter, Header, Keyring,
-    LinkOpen, Message, Nack, Nonce, Ping, PingReq, Proof, State, WatchMessage,
+    LinkMessage, LinkOpen, Message, Nack, Nonce, Ping, PingReq, Proof, State, WatchMessage,
 };
 
 use crate::channels::Channels;
@@ -546,7 +546,7 @@ impl Node {
             exchange.handshake.write(&mut frame).then_some(())?;
             let _fits = certificate.is_some_and(|certificate| frame.push_proof(&certificate));
             // The dialer of a link then waits until this node has accepted it.
-            let _fits = self.has_links && frame.push_link(LinkOpen::new(0, 0));
+            let _fits = self.has_links && frame.push_link(LinkMessage::Open(LinkOpen::new(0, 0)));
             let _fits = offer.iter().all(|&message| frame.push_watch(message));
         }
         frame.seal();

@@ -51,8 +51,6 @@ pub struct Link {
 /// Expected echoes, in both directions.
 struct Order {
     peer: MemberId,
-    /// The acceptor's cookie. A dialer learns it from the challenge.
-    id: u64,
     /// Epoch of the peer's last frame.
     epoch: Epoch,
     /// Cookie that the peer's next frame must echo. A dialer awaits the challenge first.
@@ -63,8 +61,6 @@ struct Order {
     challenge: Option<u64>,
     /// Set once frames are sealed with the key of the pair.
     is_paired: bool,
-    /// Set if the peer responds to the first frame once it has accepted the link.
-    confirms: bool,
 }
 
 /// A partially received frame.
@@ -100,12 +96,6 @@ impl Link {
         self.stream
     }
 
-    /// Returns a random number that both ends have for this link, once it is [ready](Self::is_ready).
-    #[must_use]
-    pub fn id(&self) -> u64 {
-        self.order.id
-    }
-
     /// Returns the member at the other end.
     #[must_use]
     pub fn peer(&self) -> MemberId {
@@ -124,13 +114,6 @@ impl Link {
         self.order.epoch
     }
 
-    /// Returns whether the peer responds to the first frame as soon as it has accepted the link. Until then, messages
-    /// may be lost. Members of earlier releases do not respond.
-    #[must_use]
-    pub fn is_confirmed_by_peer(&self) -> bool {
-        self.order.confirms
-    }
-
     /// Returns whether frames can be written, because the peer's challenge has arrived.
     #[must_use]
     pub fn is_ready(&self) -> bool {
@@ -146,10 +129,7 @@ impl Order {
         }
         match frame.messages().next() {
             Some(Ok(Message::Challenge(challenge))) if self.echo.is_none() => {
-                self.id = u64::from_be_bytes(*challenge.cookie.as_bytes());
-                self.echo = Some(self.id);
-                self.confirms =
-                    LinkMessages::new(frame.body).any(|message| matches!(message, Ok(LinkMessage::Open(_))));
+                self.echo = Some(u64::from_be_bytes(*challenge.cookie.as_bytes()));
             }
             Some(Ok(Message::Echo(echo))) if *echo.cookie.as_bytes() == self.expected.to_be_bytes() => {
                 self.expected = self.expected.wrapping_add(1);
@@ -248,16 +228,8 @@ impl Node {
         let (addr, epoch) = row.is_live().then(|| (row.addr(), row.epoch))?;
         let stream = self.cx.exchanges.next_stream_id();
         let ours = self.cx.rng.u64();
-        let order = Order {
-            peer,
-            id: 0,
-            epoch,
-            expected: ours,
-            echo: None,
-            challenge: Some(ours),
-            is_paired: false,
-            confirms: false,
-        };
+        let order =
+            Order { peer, epoch, expected: ours, echo: None, challenge: Some(ours), is_paired: false };
         let link = Link { stream, order, partial: Partial::default() };
         Some((link, addr))
     }
@@ -356,13 +328,11 @@ impl Node {
         };
         let order = Order {
             peer,
-            id: ours,
             epoch,
             expected: ours.wrapping_add(1),
             echo: Some(theirs),
             challenge: None,
             is_paired: handshake.is_paired,
-            confirms: false,
         };
         let link = Link { stream, order, partial: Partial::default() };
         let from = inbound.map(|inbound| inbound.from);

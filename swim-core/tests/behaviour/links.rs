@@ -51,7 +51,7 @@ fn dialed(pair: &mut World, number: u64) -> (Link, Vec<u8>) {
     assert!(link.is_ready());
     let mut first = Vec::new();
     let mut frame = pair.node(ALICE).link_frame(&mut link, &mut first).unwrap();
-    assert!(frame.push_link(LinkOpen::new(1, 0)) && frame.push_payload(&[b"first"]));
+    assert!(frame.push_link(LinkMessage::Open(LinkOpen::new(1, 0))) && frame.push_payload(&[b"first"]));
     frame.seal();
     (link, first)
 }

@@ -29,7 +29,7 @@ use self::sync::SyncState;
 use crate::context::Context;
 use crate::deadline::earliest;
 use crate::dest::SendError;
-use crate::earlier::names;
+use crate::header::names;
 use crate::header::{BroadcastHeader, Intent, Origin, Payload, Received, decode_topics, encode_topics};
 use crate::inbox::{Audience, Incoming, Position, Process, Source};
 use crate::message::{Run, Stamp};

@@ -348,7 +348,7 @@ impl Store {
         let mut delivered: Vec<(u64, &Stored)> = Vec::new();
         for (_, stored) in all {
             let BroadcastHeader { origin, mut stamp, .. } = stored.header;
-            // A later run can have lower stamps, as with senders before 0.10. The order of its sender comes first.
+            // A later run can have lower stamps. The order of its sender comes first.
             if let Some(&(previous_stamp, previous)) = delivered.last()
                 && previous.header.origin.member() == origin.member()
             {

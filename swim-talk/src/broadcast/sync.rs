@@ -230,7 +230,7 @@ fn origins_per_datagram(cx: &Context) -> usize {
 }
 
 fn send_frontier(cx: &mut Context, to: MemberId, header: Header, mut listed: Vec<(Origin, u64)>) {
-    // Members before 0.10 fetch and deliver in this order, so earlier runs come first.
+    // Earlier runs come first, so that they are fetched first.
     listed.sort_unstable();
     let mut payload = Vec::from(Payload::new(header, Bytes::new()).encode());
     for entry in listed {

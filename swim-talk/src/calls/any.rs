@@ -13,8 +13,6 @@
 //!
 //! `slots` has the room at each member, `unbound` the calls that wait, and `responder::callers` the member's side.
 //! `policy` sheds calls under overload, and spares members that keep failing.
-//!
-//! Known limit: a worker that a caller can reach only through a relay can stay idle, even while another worker keeps failing.
 
 use alloc::collections::BinaryHeap;
 use alloc::sync::Arc;
@@ -60,8 +58,6 @@ pub(super) fn candidates(
                 in_other_zone: receiver.in_other_zone,
                 round_trip: cx.round_trip(id),
                 serves: receiver.serves,
-                // A relay passes no slots on.
-                binds_late: receiver.binds_late && cx.relay_to(id, Lane::Quick).is_none(),
             });
         }
     }
@@ -152,13 +148,7 @@ impl Calls {
         let (topic, random) = (call.topic.raw(), cx.node.random());
         let receivers = Arc::clone(cx.subscriptions.callees(&cx.node, cx.now, &call.topic));
         let mut candidates = candidates(cx, &receivers, call.to.among(), call.to.tried());
-        let mut capacity = None;
         if candidates.len() > 1 && !call.options.ignores_failures {
-            // While its own probes fail, the caller may be cut off. A member behind a relay would then get the whole queue once
-            // the circuits of all others are open. At other times it must not be limited to the slots of a broken member.
-            if cx.node.health() > 0 {
-                capacity = self.balance.capacity(topic, &candidates);
-            }
             self.policies.spare_failing(cx.now, &self.balance, call, &mut candidates);
         }
         // A member with a backlog is chosen only if there is no other.
@@ -177,7 +167,7 @@ impl Calls {
             return member.map_or(Choice::None, |member| Choice::Member(member, Binding::Early));
         }
         let has_waited = cx.now.since(call.started()) >= unbound::RETRY;
-        self.balance.choose_with_room(cx.now, topic, candidates, capacity, has_waited, random)
+        self.balance.choose_with_room(cx.now, topic, candidates, has_waited, random)
     }
 
     /// Sends the calls for which a member has got room, and declines the offers that none has used. Returns whether there

@@ -92,7 +92,6 @@ pub(super) struct Candidate {
     /// Round trip of pings, if it is known.
     pub(super) round_trip: Option<Duration>,
     pub(super) serves: bool,
-    pub(super) binds_late: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -257,46 +256,31 @@ impl Balance {
         best(self.estimate(now, topic, candidates).iter(), random).map(|best| best.candidate.id)
     }
 
-    /// Returns the number of requests that keep the largest candidate busy, among those that say how many slots they have.
-    pub(super) fn capacity(&self, topic: TopicKey, candidates: &[Candidate]) -> Option<u32> {
-        let handlers =
-            candidates.iter().filter(|it| it.binds_late).map(|it| self.handlers.get(&(topic, it.id)));
-        handlers.map(|handler| handler.map_or(1, |it| it.slots.capacity())).max()
-    }
-
-    /// Chooses a candidate with room. `capacity` applies if none says how many slots it has. `has_waited` is set if the call no
+    /// Chooses a candidate with room. `has_waited` is set if the call no
     /// longer waits for a nearer one.
     pub(super) fn choose_with_room(
         &self,
         now: Instant,
         topic: TopicKey,
         mut candidates: Vec<Candidate>,
-        capacity: Option<u32>,
         has_waited: bool,
         random: u64,
     ) -> Choice {
         let handler = |candidate: &Candidate| self.handlers.get(&(topic, candidate.id));
         // The usual case of one server needs no estimate.
-        if let [only] = &candidates[..]
-            && only.binds_late
-        {
+        if let [only] = &candidates[..] {
             let has_room = handler(only).is_none_or(|handler| handler.slots.has_room(now));
             return if has_room { Choice::Member(only.id, Binding::Late) } else { Choice::AllBusy };
         }
         // Members that only subscribe always have room, and would reject each call that waits.
         let serves = |it: &Candidate| {
-            let time = if it.binds_late { ANNOUNCE_TIME } else { NO_HANDLER_TIME };
-            it.serves && handler(it).and_then(|it| it.no_handler).is_none_or(|at| now.since(at) >= time)
+            it.serves
+                && handler(it).and_then(|it| it.no_handler).is_none_or(|at| now.since(at) >= ANNOUNCE_TIME)
         };
         if candidates.iter().any(serves) {
             candidates.retain(serves);
         }
-        let has_room = |candidate: &Candidate| match handler(candidate) {
-            None => true,
-            Some(handler) if candidate.binds_late => handler.slots.has_room(now),
-            // Without late binding, a member does not say how many slots it has. It probably runs the program of the others.
-            Some(old) => self.capacity(topic, &candidates).or(capacity).is_none_or(|slots| old.open < slots),
-        };
+        let has_room = |candidate: &Candidate| handler(candidate).is_none_or(|it| it.slots.has_room(now));
         let estimates = self.estimate(now, topic, &candidates);
         let Some(free) = best(estimates.iter().filter(|it| has_room(&it.candidate)), random) else {
             return if candidates.is_empty() { Choice::None } else { Choice::AllBusy };
@@ -307,8 +291,7 @@ impl Balance {
             };
             let leaves_zone = free.candidate.in_other_zone && !busy.candidate.in_other_zone;
             // Its offer is probably on its way. Without it, the first member to respond would get a whole burst.
-            let is_new =
-                busy.candidate.binds_late && !handler.has_responded() && !handler.slots.is_total_known();
+            let is_new = !handler.has_responded() && !handler.slots.is_total_known();
             busy.total < if leaves_zone || is_new { free.total } else { free.round_trip }
         };
         // A member that was never measured counts as far away, but is probably not.
@@ -317,8 +300,7 @@ impl Balance {
         if may_wait && estimates.iter().any(|it| is_worth_waiting(it) && !has_room(&it.candidate)) {
             return Choice::AllBusy;
         }
-        let binding = if free.candidate.binds_late { Binding::Late } else { Binding::Early };
-        Choice::Member(free.candidate.id, binding)
+        Choice::Member(free.candidate.id, Binding::Late)
     }
 
     fn estimate(&self, now: Instant, topic: TopicKey, candidates: &[Candidate]) -> Vec<Estimate> {
@@ -414,7 +396,7 @@ mod tests {
     /// Returns near members of the same zone.
     fn members(numbers: core::ops::Range<u8>) -> Vec<Candidate> {
         let round_trip = Some(Duration::ZERO);
-        let near = |id| Candidate { id, in_other_zone: false, round_trip, serves: true, binds_late: true };
+        let near = |id| Candidate { id, in_other_zone: false, round_trip, serves: true };
         numbers.map(member).map(near).collect()
     }
 

@@ -13,7 +13,6 @@ use super::state::State;
 use super::unbound::Group;
 use crate::call_error::CallError;
 use crate::dest::OwnedDest;
-use crate::header::LinkId;
 use crate::owners::ShardKey;
 use crate::parts::ReceivedParts;
 use crate::subscriptions::Receivers;
@@ -33,7 +32,7 @@ pub(super) struct Call {
     pub(super) handler_deadline: Instant,
     /// Set once the call has waited for a busy member. It then waits until its deadline, whatever happens to that member.
     pub(super) has_waited_for_slot: bool,
-    /// Members to which a link broke after they had the request. It may have run there, whatever others respond.
+    /// Members at which the request was lost. It may have run there, whatever others respond.
     pub(super) lost: Vec<MemberId>,
     pub(super) crash_limit: CrashLimit,
     /// Members that have responded in parts.
@@ -116,8 +115,6 @@ pub(super) struct Forwarded {
     /// Member that receives the responses, and its number of the call.
     pub(super) peer: MemberId,
     pub(super) number: u32,
-    /// The link on which the request has arrived.
-    pub(super) link: LinkId,
     /// Member whose program has made the call.
     pub(super) author: MemberId,
     pub(super) hops: u8,

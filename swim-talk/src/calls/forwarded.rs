@@ -13,9 +13,9 @@ use super::options::{CallEvent, CallOptions};
 use super::table::OpenRequest;
 use crate::call_error::CallError;
 use crate::context::Context;
-use crate::earlier::ids::RUNS_TO_END;
+use crate::header::ids::RUNS_TO_END;
 use crate::header::{Header, Payload, Received};
-use crate::links::{Lane, Survivors, lane_for};
+use crate::links::{Lane, lane_for};
 use crate::parts::ReceivedParts;
 use crate::stats::count;
 use crate::topic::TopicId;
@@ -39,19 +39,14 @@ impl Calls {
         if open >= FORWARDED_MAX || is_duplicate || !self.table.has_room() {
             return count(&mut cx.stats.requests_refused);
         }
-        let options = CallOptions::new().timeout(Duration::from_millis(timeout.into()));
+        let Some(timeout) = Duration::from_millis(timeout.into()).checked_sub(request.age) else { return };
+        let options = CallOptions::new().timeout(timeout);
         let options = if acks { options.acks() } else { options };
         let topic = TopicId::with_parents(topic, request.parents());
         let id = cx.next_id();
         let mut call =
             Call::new(cx.now, Callee::Many(Filter::default()), topic, request.body.clone(), options);
-        call.origin = Origin::Forwarded(Forwarded {
-            peer: request.peer,
-            number,
-            link: request.link,
-            author: request.from,
-            hops,
-        });
+        call.origin = Origin::Forwarded(Forwarded { peer: request.peer, number, author: request.from, hops });
         self.table.insert(id, call.into());
         self.request_all(cx, id, receivers);
     }
@@ -78,18 +73,19 @@ impl Calls {
         }
     }
 
-    /// Cancels the calls for a member that depend on a broken link to it.
-    pub(super) fn cancel_forwarded(&mut self, cx: &mut Context, peer: MemberId, survivors: &Survivors) {
+    /// Cancels the calls for a member that is gone, or whose session has ended. Returns its numbers of them.
+    pub(crate) fn cancel_forwarded(&mut self, cx: &mut Context, peer: MemberId) -> Vec<u32> {
+        let mut numbers = Vec::new();
         for id in self.table.forwarded_for(peer).collect::<Vec<_>>() {
-            if let Some(call) = self.table.get_mut(id)
-                && call.forwarded().is_some_and(|it| !survivors.includes(it.link, !call.parts.is_empty()))
-            {
+            if let Some(call) = self.table.get_mut(id) {
+                numbers.extend(call.forwarded().map(|forwarded| forwarded.number));
                 // Only now, because a `Cancel` of the caller is always passed on. A response in parts would wait for credit.
                 call.options.runs_to_end =
                     call.topic.parents().last() == Some(&RUNS_TO_END) && call.parts.is_empty();
                 self.cancel(cx, id);
             }
         }
+        numbers
     }
 
     /// Cancels a call for another member. Does nothing if it is unknown.

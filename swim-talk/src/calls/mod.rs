@@ -16,9 +16,6 @@
 //! | [`routing`], [`any`], [`owner`] | the choice of the next state, by destination |
 //! | [`requests`], [`responses`], [`forwarded`] | the messages that cause transitions, or follow from them |
 //! | [`policy`] | load shedding, the circuit breaker, and the limit on retries after crashes |
-//!
-//! Known limit: if a NAT resets a connection for the caller only, the callee can still write its response to that connection. The
-//! call then fails with `TimedOut` instead of `Lost`, so `idempotent` does not retry it.
 
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -33,7 +30,6 @@ use swim_core::{Epoch, Instant, JoinStatus, MemberId};
 
 use self::balance::Balance;
 use self::call::{Call, Callee, Filter, Origin};
-use self::cancellations::Cancellations;
 use self::policy::Policies;
 use self::routing::REVIEW_INTERVAL;
 use self::state::{Input, Route, State, Transition, Verdict};
@@ -42,15 +38,16 @@ use crate::call_error::{CallError, CallErrorKind};
 use crate::context::{Context, Ready};
 use crate::dest::{Dest, SendError};
 use crate::header::STORE_TOPIC;
+use crate::links::Lane;
 use crate::message::CallId;
 use crate::owners::ShardKey;
 use crate::topic::{TopicId, TopicKey};
+use crate::version::{OTHER_VERSION, has_other_version};
 
 mod any;
 mod backlog;
 mod balance;
 mod call;
-mod cancellations;
 mod forwarded;
 #[cfg(test)]
 mod model;
@@ -71,7 +68,6 @@ pub(crate) struct Calls {
     table: CallTable,
     balance: Balance,
     policies: Policies,
-    cancellations: Cancellations,
     /// Set while attempts from the backlog are sent, which do not wait behind the others again.
     is_draining: bool,
     /// Members that have just offered slots, and have not got a request since.
@@ -82,11 +78,8 @@ pub(crate) struct Calls {
     next_review: Option<Instant>,
 }
 
-// `policies` and `cancellations` are bounded histories.
-budgets!(Calls {
-    returns: [table, balance, offers, reviews, next_review],
-    stays: [policies, cancellations, is_draining]
-});
+// `policies` is a bounded history.
+budgets!(Calls { returns: [table, balance, offers, reviews, next_review], stays: [policies, is_draining] });
 
 /// The program's side.
 impl Calls {
@@ -95,7 +88,6 @@ impl Calls {
             table: CallTable::new(epoch),
             balance: Balance::default(),
             policies: Policies::default(),
-            cancellations: Cancellations::default(),
             is_draining: false,
             offers: Vec::new(),
             reviews: BTreeMap::new(),
@@ -171,9 +163,6 @@ impl Calls {
             }
             let topic = call.topic.raw();
             let runs_to_end = call.options.runs_to_end;
-            for (request, _) in call.state.requests() {
-                self.cancellations.keep(cx, call, request);
-            }
             let left = self.table.step(cx.now, id, Input::Cancel).left;
             for (request, to) in left.iter().flat_map(State::requests) {
                 if runs_to_end {
@@ -215,9 +204,8 @@ impl Calls {
         }
     }
 
-    /// Repeats lost cancellations, and routes the waiting calls again, after members or their topics have changed.
+    /// Routes the waiting calls again, after members or their topics have changed.
     pub(crate) fn on_members_changed(&mut self, cx: &mut Context) {
-        self.cancellations.on_members_changed(cx);
         self.retry_unbound(cx);
         for service in self.table.index.backlog.services() {
             if !cx.is_live(service.0) {
@@ -253,7 +241,6 @@ impl Calls {
     }
 
     pub(crate) fn on_leave(&mut self, cx: &mut Context) {
-        self.cancellations.on_leave(cx);
         self.release_due(cx);
     }
 
@@ -304,9 +291,16 @@ impl Calls {
         self.table.count_waiting()
     }
 
-    /// Returns whether a response is expected over the links to a member.
-    pub(crate) fn is_waiting_for(&self, peer: MemberId) -> bool {
-        self.table.requests_to(peer).next().is_some()
+    /// Returns whether a response is expected from a member, to a request on a lane that matches.
+    pub(crate) fn is_waiting_for(&self, peer: MemberId, matches: impl Fn(Lane) -> bool) -> bool {
+        let mut requests =
+            self.table.requests_to(peer).filter_map(|number| self.table.request_to(number, peer));
+        requests.any(|open| matches(open.request.lane))
+    }
+
+    /// Returns the members from which a response is expected, or for which this one makes a call.
+    pub(crate) fn peers(&self) -> impl Iterator<Item = MemberId> {
+        self.table.peers()
     }
 
     /// Returns whether this member makes calls for others.
@@ -344,9 +338,15 @@ impl Calls {
         let topic = call.topic.raw();
         self.policies.on_timeout(cx, id, call);
         let is_queued = call.state.requests().any(|(it, _)| cx.links.lanes.has_request(it.peer, it.number));
-        let join_problem = &join_problem(cx, call.started());
+        let mut problem = join_problem(cx, call.started());
+        if kind == CallErrorKind::NoHandler
+            && problem.is_empty()
+            && let Some(other) = cx.node.members().find(has_other_version)
+        {
+            problem = format!("{:?} may serve it, but {OTHER_VERSION}", other.name().as_str());
+        }
         let Transition { left, verdict, .. } =
-            self.table.step(cx.now, id, Input::Expire { kind, is_queued, join_problem });
+            self.table.step(cx.now, id, Input::Expire { kind, is_queued, join_problem: &problem });
         for (request, to) in left.iter().flat_map(State::requests) {
             self.cancel_request(cx, topic, request, to);
         }

@@ -334,7 +334,6 @@ impl World {
                 peer: to[0],
                 is_forwarded: to.len() > 1,
                 sent: Instant::ZERO,
-                relays: 0,
                 binding: Binding::Early,
                 lane: Lane::Quick,
             },

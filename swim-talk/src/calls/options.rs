@@ -71,8 +71,7 @@ impl CallOptions {
         Self { timeout, trace: self.trace.or(request.trace()), ..self }
     }
 
-    /// Sets the trace, which the handler gets from [`Request::trace`]. It is lost if the request is forwarded, and
-    /// ignored by members of earlier releases.
+    /// Sets the trace, which the handler gets from [`Request::trace`]. It is lost if the request is forwarded.
     #[must_use]
     pub fn trace(self, trace: TraceContext) -> Self {
         Self { trace: Some(trace), ..self }
@@ -146,10 +145,10 @@ impl CallOptions {
     /// A cancelled call to many members still sends its remaining requests, unless over 32 768 calls are open. A cancelled call
     /// to one member does not, so its request is lost if it still waits at the caller, or if the member rejects it.
     ///
-    /// Requests that a member has accepted also run if this member leaves or fails, except on releases before 0.10. Other
-    /// requests are lost then, and a flush does not wait for their acceptance.
+    /// Requests that a member has accepted also run if this member leaves or fails. Other requests are lost then, and a
+    /// flush does not wait for their acceptance.
     ///
-    /// A handler also survives a broken connection, so an [idempotent](Self::idempotent) retry runs beside it or waits for it.
+    /// A handler also continues after its call is lost, so an [idempotent](Self::idempotent) retry runs beside it or waits for it.
     #[must_use]
     pub fn run_to_end(self) -> Self {
         Self { runs_to_end: true, ..self }

@@ -12,10 +12,10 @@ use super::{Calls, explain};
 use crate::call_error::{CallError, CallErrorKind};
 use crate::context::Context;
 use crate::dest::SendError;
-use crate::earlier::ids::RUNS_TO_END;
+use crate::header::ids::RUNS_TO_END;
 use crate::header::{Header, LateBinding, Payload, encode_topics};
 use crate::links::{Lane, lane_for};
-use crate::parts::{INITIAL_WINDOW, ReadContext, SHARING_MAX, part_size, shared_queue_window};
+use crate::parts::{INITIAL_WINDOW, ReadContext, part_size};
 use crate::topic::TopicKey;
 
 /// Requests.
@@ -35,9 +35,8 @@ impl Calls {
     }
 
     pub(super) fn request_now(&mut self, cx: &mut Context, id: u64, member: MemberId, binding: Binding) {
-        let peer = self.relay_for(cx, id, member).unwrap_or(member);
-        let number = self.add_request(cx, id, peer, alloc::vec![member], 0, binding);
-        self.send_request(cx, number, peer);
+        let number = self.add_request(cx, id, member, alloc::vec![member], binding);
+        self.send_request(cx, number, member);
     }
 
     /// Sends a request to each group of members. The first member of a group forwards it to the others.
@@ -49,19 +48,11 @@ impl Calls {
                 violated!("no group is empty");
                 continue;
             };
-            let relay = if group.len() == 1 { self.relay_for(cx, id, first) } else { None };
-            let peer = relay.unwrap_or(first);
-            requests.push((self.add_request(cx, id, peer, group, 0, Binding::Early), peer));
+            requests.push((self.add_request(cx, id, first, group, Binding::Early), first));
         }
         for (number, peer) in requests {
             self.send_request(cx, number, peer);
         }
-    }
-
-    /// Returns the relay for a request. There is none for a forwarded call, whose caller chooses the relays.
-    fn relay_for(&self, cx: &Context, id: u64, member: MemberId) -> Option<MemberId> {
-        cx.relay_to(member, Lane::Quick)
-            .filter(|_| self.table.get(id).is_some_and(|call| call.forwarded().is_none()))
     }
 
     /// Begins an attempt at the members `to`, over the link to `peer`. Returns its number.
@@ -71,7 +62,6 @@ impl Calls {
         id: u64,
         peer: MemberId,
         to: Vec<MemberId>,
-        relays: u8,
         binding: Binding,
     ) -> u32 {
         let mut lane = Lane::Quick;
@@ -82,8 +72,7 @@ impl Calls {
             }
         }
         let number = self.table.next_number();
-        let request =
-            Request { number, peer, is_forwarded: to != [peer], sent: cx.now, relays, binding, lane };
+        let request = Request { number, peer, is_forwarded: to != [peer], sent: cx.now, binding, lane };
         self.enter(cx, id, Route::Send(request, to));
         number
     }
@@ -138,9 +127,9 @@ impl Calls {
                 && (peer == cx.id || cx.links.lanes.has_room((peer, lane), topic, payload.size()))
             {
                 let trace = Payload::new(Header::Trace { call: number, trace }, Bytes::new()).on_topic(topic);
-                let _sent = cx.push(peer, lane, trace);
+                let _sent = cx.send(peer, lane, trace);
             }
-            cx.push(peer, lane, payload)
+            cx.send(peer, lane, payload)
         } else {
             Err(SendError::UnknownMember)
         };
@@ -161,11 +150,6 @@ impl Calls {
     /// Records that the program has read a part, and sends new credit if the member needs it.
     pub(super) fn on_part_read(&mut self, cx: &mut Context, id: u64, from: MemberId, body: &Bytes) {
         let spare = self.table.spare_growth();
-        let window_max = if from == cx.id || cx.links.has_parts_budget(from) {
-            None
-        } else {
-            Some(shared_queue_window(self.table.count_streams_from(from, SHARING_MAX)))
-        };
         let Some(call) = self.table.get_mut(id) else { return };
         // Without flow control, the member expects no credit.
         let open = call.state.requests().find(|(_, to)| call.options.in_parts && to.contains(&from));
@@ -176,7 +160,6 @@ impl Calls {
             members: call.parts.len(),
             pinged: cx.node.round_trip(from),
             spare: if is_direct { spare } else { 0 },
-            window_max: if is_direct { window_max } else { None },
         };
         let Some(parts) = call.parts.get_mut(&from) else { return };
         let reserved = parts.reserved();
@@ -208,8 +191,8 @@ impl Calls {
         }
         let cancel = Payload::new(Header::Cancel { call: request.number }, Bytes::new());
         // The one on the quick lane stops a running handler soon, but it can overtake a long request.
-        if request.lane == Lane::Bulk && cx.links.has_link(request.peer, Lane::Bulk) {
-            let _sent = cx.push(request.peer, Lane::Bulk, cancel.clone().on_topic(topic));
+        if request.lane == Lane::Bulk {
+            let _sent = cx.send(request.peer, Lane::Bulk, cancel.clone().on_topic(topic));
         }
         let _sent = cx.send(request.peer, Lane::Quick, cancel);
     }
@@ -224,23 +207,18 @@ impl OpenRequest<'_> {
             credit = self.forward(cx, to, &credit);
         }
         // If it is lost, the call ends at its deadline.
-        let _sent = cx.push(peer, lane, credit.on_topic(self.call.topic.raw()));
+        let _sent = cx.send(peer, lane, credit.on_topic(self.call.topic.raw()));
     }
 
-    /// Cancels a request that is given up after a break. The peer only ends the requests of the broken link, and this one may
-    /// have taken the other link. A response in parts would wait for credit until its deadline.
-    pub(super) fn cancel_after_break(&self, cx: &mut Context) {
+    /// Cancels a request that is given up while its session lasts. A response in parts would wait for credit until its deadline.
+    pub(super) fn cancel_given_up(&self, cx: &mut Context) {
         let Request { number, peer, lane, .. } = self.request;
         // A response in parts could not run to its end without credit. That of a detached call expects none.
         let expects_credit = self.call.options.in_parts && !matches!(self.call.origin, Origin::Detached);
-        if self.call.options.runs_to_end && !expects_credit {
-            return;
-        }
-        // Behind the request, if possible. Without any link, the peer has yet to notice the end of the request's link.
-        let lanes = [lane, Lane::Quick, Lane::Bulk];
-        if let Some(lane) = lanes.into_iter().find(|&lane| cx.links.has_link(peer, lane)) {
+        if !self.call.options.runs_to_end || expects_credit {
             let cancel = Payload::new(Header::Cancel { call: number }, Bytes::new());
-            let _sent = cx.push(peer, lane, cancel.on_topic(self.call.topic.raw()));
+            // Behind the request.
+            let _sent = cx.send(peer, lane, cancel.on_topic(self.call.topic.raw()));
         }
     }
 

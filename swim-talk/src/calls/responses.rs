@@ -1,4 +1,4 @@
-//! Handles the outcomes of requests: responses, errors and broken links.
+//! Handles the outcomes of requests: responses, errors and losses.
 
 use alloc::vec::Vec;
 
@@ -13,7 +13,7 @@ use super::table::OpenRequest;
 use crate::call_error::{CallError, CallErrorKind};
 use crate::context::Context;
 use crate::header::{Header, Received};
-use crate::links::Survivors;
+use crate::links::Lane;
 use crate::parts::{PartNumber, PartsError, part_size};
 use crate::stats::count;
 use crate::topic::TopicKey;
@@ -87,7 +87,6 @@ impl Calls {
             }
         };
         let to = to.to_vec();
-        self.cancellations.keep(cx, call, request);
         self.cancel_request(cx, call.topic.raw(), request, &to);
         for member in to {
             let lost = CallEvent::error(Some(member), CallError::new(CallErrorKind::Lost, why));
@@ -158,13 +157,13 @@ impl Calls {
         let Some(call) = self.table.get(id) else {
             return violated!("an open request belongs to an open call");
         };
-        // A relay reports a broken link. A call to many passes that on as the error of this member.
+        // A forwarder has lost the member. A call to many passes that on as the error of this member.
         if peer != from
             && error == CallErrorKind::Lost.into()
             && call.options.is_idempotent
             && !call.to.is_many()
         {
-            return self.on_lost(cx, request, from, Break::BehindRelay);
+            return self.on_lost(cx, request, from, Break::BehindForwarder);
         }
         self.policies.on_failure(cx, id, call, request, from, &error);
         let outcome = Outcome::Finished(CallEvent::error(Some(from), error));
@@ -173,7 +172,7 @@ impl Calls {
         }
     }
 
-    /// Handles a request that could not be sent to `peer`, which may have been one callee, a forwarder or a relay.
+    /// Handles a request that could not be sent to `peer`, which may have been a callee or a forwarder.
     pub(crate) fn on_unsent(&mut self, cx: &mut Context, number: u32, peer: MemberId, error: &CallError) {
         let Some(OpenRequest { id, to, .. }) = self.table.request_to(number, peer) else { return };
         let (to_peer, others): (Vec<_>, Vec<_>) = to.iter().partition(|&&member| member == peer);
@@ -193,37 +192,46 @@ impl Calls {
         self.on_rejected(cx, number, peer, peer, error.clone());
     }
 
-    /// Handles the failure of a link: no response follows to the requests that were sent over it.
-    pub(crate) fn on_broken(
-        &mut self,
-        cx: &mut Context,
-        peer: MemberId,
-        epoch: Option<Epoch>,
-        survivors: &Survivors,
-    ) {
-        self.cancel_forwarded(cx, peer, survivors);
+    /// Gives up the requests that were sent to a member on one lane or on both, while its session lasts.
+    pub(crate) fn give_up(&mut self, cx: &mut Context, peer: MemberId, lane: Option<Lane>) {
         self.balance.reopen(peer);
-        for number in self.table.requests_to(peer).collect::<Vec<_>>() {
-            // Still queued: the next link carries it.
-            if cx.links.lanes.has_request(peer, number) {
-                continue;
+        for number in self.sent_requests(cx, peer) {
+            if let Some(open) = self.table.request_to(number, peer)
+                && lane.is_none_or(|lane| lane == open.request.lane)
+            {
+                open.cancel_given_up(cx);
+                self.lose_request(cx, number, peer, Break::ToCallee(None));
             }
-            let Some(open) = self.table.request_to(number, peer) else { continue };
-            self.cancellations.keep(cx, open.call, open.request);
-            open.cancel_after_break(cx);
-            let request = open.request;
-            let to = open.to.to_vec();
-            for &member in &to {
-                let at = if member == peer {
-                    Break::ToCallee(epoch)
-                } else if to.contains(&peer) {
-                    // The request may have crashed its forwarder, and this member, too.
-                    Break::ToCallee(None)
-                } else {
-                    Break::ToRelay
-                };
-                self.on_lost(cx, request, member, at);
-            }
+        }
+    }
+
+    /// Handles the end of the session with a process in this epoch: no response follows to the requests that were sent in it.
+    pub(crate) fn on_session_ended(&mut self, cx: &mut Context, peer: MemberId, epoch: Option<Epoch>) {
+        self.balance.reopen(peer);
+        for number in self.sent_requests(cx, peer) {
+            self.lose_request(cx, number, peer, Break::ToCallee(epoch));
+        }
+    }
+
+    /// Handles a request whose callee has declared this member dead.
+    pub(crate) fn on_given_up(&mut self, cx: &mut Context, peer: MemberId, number: u32) {
+        self.balance.reopen(peer);
+        self.lose_request(cx, number, peer, Break::ByCallee);
+    }
+
+    /// Returns the open requests to a member, except for those that are still queued.
+    fn sent_requests(&self, cx: &Context, peer: MemberId) -> Vec<u32> {
+        self.table.requests_to(peer).filter(|&number| !cx.links.lanes.has_request(peer, number)).collect()
+    }
+
+    fn lose_request(&mut self, cx: &mut Context, number: u32, peer: MemberId, at: Break) {
+        let Some(OpenRequest { request, to, .. }) = self.table.request_to(number, peer) else { return };
+        let members = to.to_vec();
+        for member in members {
+            // The request may have crashed its forwarder, and the others, too.
+            let at =
+                if member != peer && matches!(at, Break::ToCallee(_)) { Break::ToCallee(None) } else { at };
+            self.on_lost(cx, request, member, at);
         }
     }
 

@@ -1,6 +1,7 @@
 //! Chooses the next state of a call in `Routing`. `any` and `owner` have the rules of those two destinations.
 
 use alloc::collections::BTreeSet;
+use alloc::format;
 use alloc::vec::Vec;
 use core::time::Duration;
 
@@ -14,9 +15,8 @@ use crate::context::Context;
 use crate::dest::{Dest, OwnedDest};
 use crate::subscriptions::may_restart;
 use crate::topic::TopicId;
+use crate::version::OTHER_VERSION;
 
-/// Maximum number of relays tried for one request.
-const RELAYS_MAX: u8 = 2;
 /// Minimum interval at which a waiting call asks a member again that has had no handler, although it announces one. The member
 /// may serve again before any change of its topics is seen here.
 pub(super) const REVIEW_INTERVAL: Duration = Duration::from_secs(1);
@@ -56,6 +56,10 @@ impl Filter {
 impl Calls {
     pub(super) fn route(&mut self, cx: &mut Context, id: u64) {
         match self.table.get(id).map(|call| &call.to) {
+            Some(&Callee::One { member, .. }) if cx.has_other_version(member) => {
+                let error = CallError::new(CallErrorKind::Unreachable, &format!("it {OTHER_VERSION}"));
+                self.fail(cx, id, Some(member), error);
+            }
             // It has waited for its member to rejoin, or to serve the topic.
             Some(&Callee::One { member, rejection: Some(_) }) if self.is_ready(cx, id, member) => {
                 self.request_now(cx, id, member, Binding::Early);
@@ -162,7 +166,7 @@ impl Calls {
         self.enter(cx, id, Route::AwaitHandler { expects_restart })
     }
 
-    /// Handles a request that has not run. The call tries another member, a relay, the same member later, or the next owner,
+    /// Handles a request that has not run. The call tries another member, the same member later, or the next owner,
     /// in this order and as far as its destination allows.
     pub(super) fn on_rejected(
         &mut self,
@@ -172,7 +176,7 @@ impl Calls {
         from: MemberId,
         error: CallError,
     ) {
-        let Some((id, request, _)) = self.end_request(cx, number, peer, from, Outcome::Rejected) else {
+        let Some((id, ..)) = self.end_request(cx, number, peer, from, Outcome::Rejected) else {
             return;
         };
         let Some(call) = self.table.get(id) else { return violated!("a rejection does not end a call") };
@@ -189,20 +193,12 @@ impl Calls {
                 self.next_review.get_or_insert(cx.now + REVIEW_INTERVAL);
             }
         }
-        // Its caller chooses the relays, and waits.
+        // Its caller waits, and tries again.
         if call.forwarded().is_some() {
             return self.fail(cx, id, Some(from), error);
         }
         if self.try_other_member(cx, id, from, kind) {
             return;
-        }
-        if kind == CallErrorKind::Unreachable
-            && request.relays < RELAYS_MAX
-            && let Some(relay) = cx.choose_relay(from, peer)
-        {
-            let number =
-                self.add_request(cx, id, relay, alloc::vec![from], request.relays + 1, Binding::Early);
-            return self.send_request(cx, number, relay);
         }
         let is_transient = matches!(kind, CallErrorKind::Busy | CallErrorKind::Unreachable);
         if is_transient {

@@ -73,11 +73,6 @@ impl Slots {
         self.total.is_some()
     }
 
-    /// Returns the number of requests that keep the member busy, if there is no other caller.
-    pub(super) fn capacity(&self) -> u32 {
-        u32::from(self.total.unwrap_or(1)) + u32::from(self.pipeline)
-    }
-
     /// Records a request, and returns its terms.
     pub(super) fn on_request(&mut self, now: Instant, patience: Duration) -> LateBinding {
         self.open = self.open.saturating_add(1);
@@ -122,7 +117,7 @@ impl Slots {
         self.share = Share::Some(self.open.saturating_add(free).max(self.share(now)).min(total));
     }
 
-    /// Allows a request again after a link broke: the member has forgotten that this caller waits.
+    /// Allows a request again after a loss: the member may have forgotten that this caller waits.
     pub(super) fn reopen(&mut self) {
         if let Share::NoneUntil(_) = self.share {
             self.share = Share::Some(1);

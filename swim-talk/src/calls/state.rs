@@ -20,7 +20,7 @@
 //! | `AllBusy` | no member has a free slot for a call to any member | a slot is free and [it is next](super::unbound). Load shedding can fail it earlier |
 //! | `Backoff` | its member has rejected it, or an earlier call, as busy or unreachable | [its turn](super::backlog) comes, or that member is no longer live |
 //! | `Paused` | it may have crashed too many members | [one of them](super::policy::crash_limit) turns out to run, which is checked at `until`. It fails once all are known to have stopped |
-//! | `Sent` | its request is queued, in flight, or being handled | a response or an error arrives, or the link breaks |
+//! | `Sent` | its request is queued, in flight, or being handled | a response or an error arrives, the session ends, or the member is dead or stays without a link |
 //! | `FanOut` | it is a call to many members, and has open attempts | its last attempt finishes. At the deadline, `Done` lists the members of the remaining ones |
 //!
 //! A call never waits in `Routing`: within the same input, its destination chooses the next state. A call to many members has
@@ -47,9 +47,9 @@
 //!
 //! [`Call::step`] is the only transition. Each branch that keeps a rule names it, and `model` checks them in all orders of steps.
 //!
-//! * **At most once.** Each attempt has its own number, and a link delivers a message at most once. A call is routed again only
-//!   on evidence that its request has not started: it was removed from the send queue, or the callee or a relay has rejected or
-//!   returned it. A broken link is no such evidence, so only an idempotent call continues after one. Such a retry also needs an
+//! * **At most once.** Each attempt has its own number, and a session delivers a message at most once. A call is routed again only
+//!   on evidence that its request has not started: it was removed from the send queue, or the callee or a forwarder has rejected or
+//!   returned it. A loss is no such evidence, so only an idempotent call continues after one. Such a retry also needs an
 //!   eligible callee: the member is still live, or the destination is any member or an owner. There is no retry once a part of
 //!   that member's response has arrived.
 //! * **One end.** A call ends exactly once, and has no reply after that.
@@ -99,8 +99,6 @@ pub(super) struct Request {
     /// Set if `peer` forwards the request, to others and perhaps to itself.
     pub(super) is_forwarded: bool,
     pub(super) sent: Instant,
-    /// Number of relays tried before.
-    pub(super) relays: u8,
     pub(super) binding: Binding,
     pub(super) lane: Lane,
 }

@@ -17,7 +17,6 @@ use super::state::{Input, Request, State, Transition};
 use super::unbound::Unbound;
 use crate::call_error::CallErrorKind;
 use crate::deadline::earliest;
-use crate::earlier::barrier;
 use crate::owners::mix;
 use crate::parts::{GROWTH_MAX, ReceivedParts};
 
@@ -48,8 +47,6 @@ pub(super) struct Index {
     forwarded: BTreeMap<(MemberId, u32), u64>,
     /// The call of each attempt in `Sent`, `Backoff` or `Paused`, and the peer if it is `Sent`.
     attempts: BTreeMap<u32, (u64, Option<MemberId>)>,
-    /// Peer and number of each attempt in `Sent` whose callee is that peer, and may respond in parts.
-    streams: BTreeSet<(MemberId, u32)>,
     before_join: BTreeSet<u64>,
     /// Calls in `NoHandler` or `Held`.
     awaiting_handler: BTreeSet<u64>,
@@ -61,18 +58,7 @@ pub(super) struct Index {
 }
 
 budgets!(Index {
-    returns: [
-        deadlines,
-        forwarded,
-        attempts,
-        streams,
-        before_join,
-        awaiting_handler,
-        holds,
-        unbound,
-        backlog,
-        paused
-    ],
+    returns: [deadlines, forwarded, attempts, before_join, awaiting_handler, holds, unbound, backlog, paused],
     stays: []
 });
 
@@ -97,8 +83,7 @@ impl CallTable {
     pub(super) fn next_number(&mut self) -> u32 {
         loop {
             self.last_number = self.last_number.wrapping_add(1);
-            let is_barrier = barrier::lane_of(self.last_number).is_some();
-            if !is_barrier && !self.index.attempts.contains_key(&self.last_number) {
+            if !self.index.attempts.contains_key(&self.last_number) {
                 return self.last_number;
             }
         }
@@ -171,9 +156,6 @@ impl Index {
             }
             State::Sent(request, _) => {
                 self.attempts.insert(request.number, (id, Some(request.peer)));
-                if call.options.in_parts && !request.is_forwarded {
-                    self.streams.insert((request.peer, request.number));
-                }
             }
             State::Routing | State::FanOut(_) | State::Ended => {}
         }
@@ -199,9 +181,6 @@ impl Index {
             }
             State::Sent(request, _) => {
                 self.attempts.remove(&request.number);
-                if call.options.in_parts {
-                    self.streams.remove(&(request.peer, request.number));
-                }
             }
             State::Routing | State::FanOut(_) | State::Ended => {}
         }
@@ -256,9 +235,9 @@ impl CallTable {
         self.index.attempts.iter().filter(move |(_, (_, to))| *to == Some(peer)).map(|(&number, _)| number)
     }
 
-    /// Returns the number of open requests to which a member may respond in parts, up to `max`.
-    pub(super) fn count_streams_from(&self, member: MemberId, max: usize) -> usize {
-        self.index.streams.range((member, 0)..=(member, u32::MAX)).take(max).count()
+    pub(super) fn peers(&self) -> impl Iterator<Item = MemberId> {
+        let callees = self.index.attempts.values().filter_map(|&(_, peer)| peer);
+        callees.chain(self.index.forwarded.keys().map(|&(peer, _)| peer))
     }
 
     pub(super) fn forwarded_for(&self, peer: MemberId) -> impl Iterator<Item = u64> {

@@ -35,7 +35,6 @@ impl Context {
             return Err(RegisterError::Leaving);
         }
         let Self { node, now, subscriptions, .. } = self;
-        let hidden = subscriptions.hidden();
         for (at, topic) in topics.iter().enumerate() {
             if let Err(error) = subscriptions.add(node, *now, topic.raw(), options.usage()) {
                 for added in &topics[..at] {
@@ -43,9 +42,6 @@ impl Context {
                 }
                 return Err(error);
             }
-        }
-        for _ in hidden..subscriptions.hidden() {
-            count(&mut self.stats.topics_hidden);
         }
         let id = self.next_id();
         self.inboxes.open(id, topics, options, self.config.backpressure_window as u64);
@@ -199,8 +195,7 @@ impl Context {
         }
     }
 
-    /// Logs the first published message that a service ignores. In release 0.6 it has run the handler, and a program may rely
-    /// on that.
+    /// Logs the first published message that a service ignores, because its program may expect the handler to run.
     fn warn_of_published(&mut self, inbox: u64, from: MemberId) {
         if let Some(inbox) = self.inboxes.get_mut(inbox)
             && !core::mem::replace(&mut inbox.has_ignored_published, true)
@@ -258,8 +253,7 @@ impl Context {
         }
         let payload = Payload::new(Header::Read { topic, number: read.number }, Bytes::new());
         let sent = self.send(to, Lane::Quick, payload);
-        // Without a link, the dial may fail, and a relay may not know the sender.
-        let is_certain = sent.is_ok() && (to == self.id || self.links.has_link(to, Lane::Quick));
+        let is_certain = sent.is_ok();
         let LateReads { all, next, .. } = &mut self.late_reads;
         if is_certain {
             // The check avoids a search for each message.

@@ -11,7 +11,6 @@ use swim_core::{Epoch, Instant, JoinStatus, Member, MemberId, Node, State};
 
 use crate::config::TalkConfig;
 use crate::context::delivery::LateReads;
-use crate::context::routing::Relays;
 use crate::context::schemas::Schemas;
 use crate::dest::{Dest, SendError};
 use crate::header::Cargo;
@@ -21,6 +20,7 @@ use crate::owners::ShardKey;
 use crate::stats::TalkStats;
 use crate::subscriptions::{RESTART_TIME, Subscriptions, can_forward, can_talk};
 use crate::topic::TopicId;
+use crate::version::has_other_version;
 
 mod delivery;
 mod discards;
@@ -59,8 +59,6 @@ pub(crate) struct Context {
     pub(crate) inboxes: Inboxes,
     pub(crate) links: Links,
     pub(crate) schemas: Schemas,
-    /// Relays to members that cannot be reached directly.
-    pub(crate) relays: Relays,
     late_reads: LateReads,
     pub(crate) ready: ReadyQueue,
     /// Lines for the log, except for those of discards, key-values, locks and the join.
@@ -69,7 +67,7 @@ pub(crate) struct Context {
     last_id: u64,
 }
 
-// `discards` and `relays` are bounded caches.
+// `discards` is a bounded cache.
 budgets!(Context {
     returns: [subscriptions, inboxes, links, schemas, late_reads, ready],
     stays: [
@@ -83,7 +81,6 @@ budgets!(Context {
         join,
         lifecycle,
         served_while_leaving,
-        relays,
         warnings,
         last_id
     ]
@@ -125,7 +122,6 @@ impl Context {
             inboxes: Inboxes::default(),
             links: Links::default(),
             schemas: Schemas::default(),
-            relays: Relays::default(),
             late_reads: LateReads::default(),
             ready: ReadyQueue::default(),
             warnings: VecDeque::new(),
@@ -251,6 +247,11 @@ impl Context {
     pub(crate) fn can_talk(&self, member: MemberId) -> bool {
         let can_talk = |known: Member<'_>| known.state() <= State::Suspect && can_talk(&known);
         self.node.member_by_id(member).is_some_and(can_talk)
+    }
+
+    /// Returns whether a live member has another version of messaging.
+    pub(crate) fn has_other_version(&self, member: MemberId) -> bool {
+        self.is_live(member) && self.node.member_by_id(member).is_some_and(|it| has_other_version(&it))
     }
 
     /// Returns whether another live member accepts broadcasts, and forwards messages.

@@ -8,8 +8,8 @@
 //!  │ Schema ──────────────────────────────► │
 //! ```
 //!
-//! A relay, a forwarder and a member that hands out retained broadcasts send the schema ahead, too. So a reader needs neither a
-//! connection to the author of a message, nor that the author still runs. Releases before 0.10 send a schema only on request.
+//! A forwarder and a member that hands out retained broadcasts send the schema ahead, too. So a reader needs neither a
+//! connection to the author of a message, nor that the author still runs.
 //!
 //! If the schemas leave parts out, a message is delivered with both, so that its value is checked when it is decoded.
 
@@ -112,7 +112,7 @@ impl Schemas {
         Some(parts)
     }
 
-    /// Sends the schemas again with the next messages to a member, after a connection has failed.
+    /// Sends the schemas again with the next messages to a member, after its session has ended.
     pub(crate) fn on_maybe_lost(&mut self, member: MemberId) {
         self.sent.remove(&member);
     }
@@ -145,7 +145,7 @@ impl Context {
 
     #[cold]
     fn queue_schema(&mut self, to: MemberId, epoch: Option<Epoch>, lane: Lane, schema: SchemaHash) {
-        // A forwarder lacks it if the author is of an earlier release.
+        // A forwarder lacks it if it has evicted it.
         let Some(payload) = self.schemas.payload(schema) else { return };
         self.links.lanes.push_ahead((to, lane), payload);
         if self.schemas.sent.len() >= PEERS_MAX {

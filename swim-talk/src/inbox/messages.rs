@@ -221,7 +221,7 @@ impl MessageQueue {
 
     /// Returns whether the sender of a message keeps to its window, with `more` unread bytes than now.
     fn is_within_window(&self, message: &Incoming, more: u64) -> bool {
-        // Two windows: the last message of one may be long, and a sender starts a new one after a link broke.
+        // Two windows: the last message of one may be long, and a sender starts a new one after a session has ended.
         let limit = 2 * self.window;
         let earlier_limit = limit.max(EARLIER_BACKLOG_MAX);
         // The first comparison avoids a search for each message.

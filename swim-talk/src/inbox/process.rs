@@ -7,7 +7,7 @@
 //! A forwarded message can match neither. It has then overtaken the gossip about a restart, or it is a late one of an earlier
 //! process. No process starts in the future, so its epoch is estimated as the latest past one with those bits.
 //!
-//! Known limit: if this member's clock is more than a day behind, a restarted sender's forwarded or relayed messages count as
+//! Known limit: if this member's clock is more than a day behind, a restarted sender's forwarded messages count as
 //! `Missed` until gossip reports the restart.
 
 use swim_core::Epoch;

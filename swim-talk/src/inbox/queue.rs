@@ -10,7 +10,7 @@ use swim_core::{Instant, MemberId};
 use super::messages::{MessageQueue, Room};
 use super::options::{Jobs, Reader};
 use super::{Audience, ITEM_OVERHEAD, Incoming, Position, Source, SubscribeOptions};
-use crate::earlier::names;
+use crate::header::names;
 use crate::header::{Origin, decode_topics};
 use crate::message::{Delivery, Message, Run};
 use crate::overload::RecentJobs;

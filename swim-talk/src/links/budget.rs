@@ -53,6 +53,8 @@ impl Budget {
             | Header::Slots { .. }
             | Header::Decline { .. }
             | Header::WantGroups
+            | Header::GivenUp { .. }
+            | Header::WantLink { .. }
             | Header::Groups => Self::Protocol,
         }
     }

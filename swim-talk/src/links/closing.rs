@@ -1,41 +1,25 @@
-//! How links end: when they are idle, when they break, and with their member.
+//! How links end: when they are idle, stalled or broken. Their session continues on the next one.
 
-use alloc::vec::Vec;
 use core::time::Duration;
 
-use swim_core::{Epoch, Instant, MemberId, StreamId};
+use swim_core::{Instant, MemberId, State, StreamId};
 
-use super::dial::{DialInput, DialState, FIRST_DIAL_TIMEOUT};
-use super::in_flight::Tally;
+use super::dial::REDIAL_DELAY;
 use super::lanes::{Lane, LaneKey};
-use super::send::{Announce, Command, WriteState};
-use super::state::{DELIVERED_AFTER, Ending, Input, LinkState, Loss, Path};
-use super::transport::{Transport, Wire};
-use super::{Link, LinkContext, LinkDeadline, LinkEvent, Links};
-use crate::header::{Cargo, LinkId};
+use super::link::{Link, LinkState, Owed, STALLED_AFTER, WriteState};
+use super::send::Command;
+use super::transport::Transport;
+use super::{Deadline, LinkContext, LinkEvent, Links, Timer};
 use crate::stats::count;
 
-/// Times at which a frame is written again, to test whether the peer still has a link. If it has not, the first write
-/// causes a reset, and a later one reports it.
-const TEST_DELAYS: [Duration; 2] = [Duration::from_millis(100), Duration::from_millis(500)];
-/// Time after which the link has passed that test, and is closed.
-const TEST_TIME: Duration = Duration::from_secs(1);
-
-/// The incoming requests of a member that a break does not end.
-///
-/// If their caller has given them up, it cancels them over a link that still works. A caller that
-/// [cannot](crate::earlier) has no survivors.
-pub(crate) struct Survivors {
-    open: Vec<LinkId>,
-    has_lost_parts: bool,
-}
-
-impl Survivors {
-    /// Rule "a request belongs to its link". `has_parts` is set if parts of its response were sent, which take the bulk lane.
-    pub(crate) fn includes(&self, link: LinkId, has_parts: bool) -> bool {
-        self.open.contains(&link) && !(has_parts && self.has_lost_parts)
-    }
-}
+/// A link that was idle for this time can be closed in favour of another one.
+const EVICTABLE_AFTER: Duration = Duration::from_secs(1);
+/// Time for the peer's FIN. The system would keep the connection for a quarter of an hour.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
+/// Time after which a stalled link is given up although none replaces it, so that its calls fail.
+const GIVE_UP_AFTER: Duration = Duration::from_secs(10);
+/// Interval at which a stalled link is checked for that.
+const STALL_CHECK: Duration = Duration::from_millis(500);
 
 /// Orderly ends.
 impl<T: Transport> Links<T> {
@@ -43,259 +27,226 @@ impl<T: Transport> Links<T> {
         &mut self,
         cx: &mut LinkContext<'_, T>,
         stream: StreamId,
-        owes: impl Fn(MemberId) -> bool,
+        is_awaited: impl Fn(MemberId) -> bool,
     ) {
-        let Some(link) = self.links.get(&stream) else { return };
-        // Its test or its successor ends it.
-        if !link.state.can_carry() {
-            return;
-        }
-        let is_needed = link.write != WriteState::Idle
-            || self.stalls_at(cx, stream).is_some()
-            || self.awaits_grant(stream)
-            || link.incomplete.awaits_grant()
-            || owes(link.wire.peer());
-        let since = if is_needed { cx.now } else { link.times.used };
-        let due = since + cx.config.link_idle;
+        let Some(link) = self.links.get(&stream).filter(|link| link.state.is_open()) else { return };
+        let is_needed = self.is_busy(stream, link) || is_awaited(link.peer);
+        let due = if is_needed { cx.now } else { link.used } + cx.config.link_idle;
         if due <= cx.now {
             // Rule "nothing at rest".
-            self.step(cx, stream, Input::Close);
+            self.finish(cx, stream, false);
         } else {
-            self.deadlines.insert((due, LinkDeadline::Idle(stream)));
+            self.set_timer(due, stream, Timer::Idle);
         }
     }
 
-    /// Writes a few frames to a peer that may no longer have the link, and closes it unless they cause a reset.
-    pub(super) fn start_test(&mut self, now: Instant, stream: StreamId) {
-        self.deadlines.extend(TEST_DELAYS.map(|delay| (now + delay, LinkDeadline::Test(stream))));
-        self.deadlines.insert((now + TEST_TIME, LinkDeadline::TestPassed(stream)));
-        self.write_test(stream);
+    fn is_busy(&self, stream: StreamId, link: &Link<T::Wire>) -> bool {
+        self.lanes.carrier(link.key()) == Some(stream) && self.has_work(link.key())
     }
 
-    pub(super) fn write_test(&mut self, stream: StreamId) {
-        let Some(link) = self.links.get_mut(&stream) else {
-            return violated!("deadlines end with their link");
-        };
-        match link.announce {
-            Announce::WithFirstMessage => link.announce = Announce::Now { is_only: false, resume: None },
-            Announce::Done => link.announce = Announce::Again,
-            // A frame is due anyway.
-            Announce::Now { .. } | Announce::Again => {}
+    /// Returns whether so many more streams are allowed. If necessary, closes the links that were idle for longest.
+    pub(super) fn make_room(&mut self, cx: &mut LinkContext<'_, T>, streams: usize) -> bool {
+        let counted = self.links.values().filter(|link| link.state.is_counted()).count();
+        for _ in cx.config.max_links..counted + self.tunnels.count_streams() + streams {
+            let evictable = self.links.iter().filter(|&(&stream, link)| {
+                link.state.is_open() && link.unused(cx.now) >= EVICTABLE_AFTER && !self.is_busy(stream, link)
+            });
+            let Some((&stream, _)) = evictable.min_by_key(|(_, link)| link.used) else { return false };
+            self.finish(cx, stream, false);
         }
-        self.schedule_write(stream);
+        true
     }
 
-    /// Moves the messages of a lane from a link that takes no more of them to another one.
-    pub(super) fn move_lane(&mut self, cx: &mut LinkContext<'_, T>, stream: StreamId, key: LaneKey) {
-        if self.lanes.carrier(key) == Some(stream) {
-            self.lanes.restart_partials(key);
-            self.detach(stream, key);
-            if self.lanes.carrier(key).is_some() {
-                self.on_new_carrier(cx.now, key);
-            }
-        }
-        self.step_dial(cx, key, DialInput::LinkEnded);
-    }
-
-    /// Rule "in order": reports that the messages of a new carrier can overtake those on an earlier link.
-    pub(super) fn on_new_carrier(&mut self, now: Instant, key: LaneKey) {
-        let may_deliver = |link: &Link<T::Wire>| {
-            link.lane_key() == key && link.state.is_draining() && link.unused(now) < DELIVERED_AFTER
-        };
-        if self.links.values().any(may_deliver) {
-            self.events.push_back(LinkEvent::MaybeLost(key.0));
-        }
-    }
-
-    /// Replaces all links after other members have declared this one dead, and dropped theirs. The local system may
-    /// report that minutes later, if the network was partitioned.
-    pub(crate) fn replace_all(&mut self, cx: &mut LinkContext<'_, T>) {
-        for stream in self.streams_where(|link| link.state.can_carry()) {
-            self.step(cx, stream, Input::Distrust);
-        }
-    }
-
-    /// Sends FIN at the next poll. The peer may still send frames.
-    pub(super) fn finish(&mut self, now: Instant, stream: StreamId, key: LaneKey) {
-        let Some(link) = self.links.get(&stream) else { return violated!("a stream in use has a link") };
-        // Without receipts, a slow link that is still sending cannot be told from a dead one.
-        if link.receipts.is_some() {
-            self.deadlines.insert((now + DELIVERED_AFTER, LinkDeadline::Closed(stream)));
+    /// Sends FIN on an open link at the next poll, and ignores further frames.
+    fn finish(&mut self, cx: &mut LinkContext<'_, T>, stream: StreamId, has_peer_finished: bool) {
+        if self.links.get(&stream).is_some_and(|link| link.write == WriteState::Writing) {
+            return self.abort(cx, stream);
         }
         self.commands.push_back(Command::Finish(stream));
-        self.detach(stream, key);
+        self.set_timer(cx.now + CLOSE_TIMEOUT, stream, Timer::Closing);
+        self.leave_lane(cx, stream, LinkState::Finishing { has_peer_finished }, has_peer_finished);
     }
 
-    /// Drops a link on which nothing has arrived since its FIN. The system would keep it for a quarter of an hour.
-    pub(super) fn on_close_deadline(&mut self, cx: &mut LinkContext<'_, T>, stream: StreamId) {
-        let Some(link) = self.links.get(&stream) else { return };
-        let Some(receipts) = &link.receipts else {
-            return violated!("only a link with receipts has this timer");
-        };
-        // It was retired or aborted meanwhile.
-        if !link.state.is_closing() {
-            return;
-        }
-        let due = receipts.outbound.progress() + DELIVERED_AFTER;
-        if due > cx.now {
-            self.deadlines.insert((due, LinkDeadline::Closed(stream)));
-            return;
-        }
-        if receipts.outbound.is_waiting() {
-            // Rule "no silent loss".
-            self.events.push_back(LinkEvent::MaybeLost(link.wire.peer()));
-        }
-        // Rule "nothing at rest".
-        self.step(cx, stream, Input::Abort);
-    }
-
-    /// Lets another link of the lane carry its messages, if there is one.
-    pub(super) fn detach(&mut self, stream: StreamId, key: LaneKey) {
-        let Some(lane) = self.lanes.get_mut(key) else { return };
-        if lane.carrier == Some(stream) {
-            let mut others = self.links.iter().filter(|(id, link)| **id != stream && link.state.can_carry());
-            lane.carrier = others.find(|(_, link)| link.lane_key() == key).map(|(&other, _)| other);
-        }
-        match lane.carrier {
-            // A scheduled write counts as use, and would keep an idle link for another minute.
-            Some(_) if lane.is_empty() => {}
-            Some(other) => self.schedule_write(other),
-            // Rule "nothing at rest".
-            None if lane.is_empty() && matches!(lane.dial, DialState::Idle) => drop(self.lanes.remove(key)),
-            None => {}
+    /// The system also sends FIN for a process that was killed.
+    pub(super) fn on_peer_finished(&mut self, cx: &mut LinkContext<'_, T>, stream: StreamId) {
+        let Some(link) = self.links.get_mut(&stream) else { return };
+        match link.state {
+            LinkState::Open { .. } => self.finish(cx, stream, true),
+            LinkState::Finishing { .. } => link.state = LinkState::Finishing { has_peer_finished: true },
+            LinkState::Finished => self.remove(stream),
+            LinkState::Aborted => {}
+            _ => self.abort(cx, stream),
         }
     }
 
     /// Removes a link whose stream has ended, or ends with the command that is executed.
-    pub(super) fn remove(&mut self, cx: &mut LinkContext<'_, T>, stream: StreamId) {
-        let Some(mut link) = self.links.remove(&stream) else {
-            return violated!("a stream in use has a link");
-        };
-        // Rule "arrived means confirmed".
-        self.lose_unconfirmed(cx.now, &mut link);
-        if link.incomplete.len() > 0 {
-            count(&mut cx.stats.messages_cut);
-        }
-        self.deadlines.retain(|(_, deadline)| deadline.stream() != Some(stream));
-        self.incomplete -= link.incomplete.len();
-        if link.incomplete.count_long() > 0 {
-            self.grant_waiting(cx);
-        }
-        self.detach(stream, link.lane_key());
+    pub(super) fn remove(&mut self, stream: StreamId) {
+        self.links.remove(&stream);
+        self.deadlines
+            .retain(|(_, deadline)| !matches!(deadline, Deadline::Link(other, _) if *other == stream));
     }
 }
 
 /// Failures.
 impl<T: Transport> Links<T> {
-    /// Reports the loss of a link that has ended, and dials again if its lane needs that.
-    pub(super) fn on_ended(
+    pub(super) fn on_failed(&mut self, cx: &mut LinkContext<'_, T>, stream: StreamId) {
+        if self.links.get(&stream).is_some_and(|link| self.lanes.carrier(link.key()) == Some(stream)) {
+            count(&mut cx.stats.links_broken);
+        }
+        self.leave_lane(cx, stream, LinkState::Aborted, true);
+        self.remove(stream);
+    }
+
+    /// Aborts the stream of a link at the next poll.
+    pub(super) fn abort(&mut self, cx: &mut LinkContext<'_, T>, stream: StreamId) {
+        self.commands.push_back(Command::Abort(stream));
+        self.leave_lane(cx, stream, LinkState::Aborted, true);
+    }
+
+    /// Takes a link out of its lane, which goes on with another one. `is_unexpected` is set unless this end has found it idle.
+    fn leave_lane(
         &mut self,
         cx: &mut LinkContext<'_, T>,
-        key: LaneKey,
-        epoch: Epoch,
-        peer_leaves: bool,
-        ending: Ending,
+        stream: StreamId,
+        state: LinkState,
+        is_unexpected: bool,
     ) {
-        if let Some(handover) = ending.handover {
-            self.fail_handover(cx, key, &handover);
+        let Some(link) = self.links.get_mut(&stream) else { return };
+        let (key @ (member, lane), is_young) = (link.key(), cx.now.since(link.opened) < REDIAL_DELAY);
+        let (before, is_direct) = (core::mem::replace(&mut link.state, state), link.is_direct());
+        let Some(links) = self.lanes.get_mut(key).map(|lane| &mut lane.links) else { return };
+        let Some(at) = links.iter().position(|&other| other == stream) else { return };
+        links.remove(at);
+        if before.is_opening() && is_direct && matches!(stream, StreamId::Dialed(_)) {
+            self.on_dial_ended(cx, key, before);
         }
-        match ending.loss {
-            Loss::None => {}
-            Loss::Unreached => self.step_dial(cx, key, DialInput::Unreached),
-            Loss::Rejected => self.step_dial(cx, key, DialInput::Rejected),
-            Loss::Unused => self.step_dial(cx, key, DialInput::LinkEnded),
-            Loss::MaybeLost => self.events.push_back(LinkEvent::MaybeLost(key.0)),
-            Loss::Broken(path) => {
+        if self.lanes.carrier(key) == Some(stream) {
+            let other = self.streams_of(key, |link| link.state.is_open()).pop();
+            self.carry(key, other);
+            match other {
+                // The same accident may have ended that one.
+                Some(other) if is_unexpected => self.probe(other),
+                None if is_unexpected => self.events.push_back(LinkEvent::Detached(member, lane)),
+                Some(_) | None => {}
+            }
+        }
+        self.follow_state(cx, member, cx.node.listed(member));
+        if is_young { self.review_soon(cx, key) } else { self.review(cx, key) }
+    }
+
+    /// Aborts the links of a member's session without any further effect. With `except`, only the other open ones.
+    pub(super) fn disconnect(
+        &mut self,
+        cx: &mut LinkContext<'_, T>,
+        member: MemberId,
+        except: Option<StreamId>,
+    ) {
+        for key in Lane::ALL.map(|lane| (member, lane)) {
+            if self.lanes.carrier(key).is_some() {
                 count(&mut cx.stats.links_broken);
-                // A stale link has passed its lane on, so newer responses are not on it.
-                let carried_parts = key.1 == Lane::Bulk && path == Path::Trusted;
-                self.events.push_back(LinkEvent::Broken { member: key.0, epoch: Some(epoch), carried_parts });
-                // Rule "at most once": a request that was partly sent is reported as lost, so it must not be sent again.
-                for cargo in self.lanes.drop_partials(key) {
-                    self.schedule_lane(key);
-                    count(&mut cx.stats.messages_lost);
-                    self.lose_with_link(key.0, peer_leaves, Tally::of(cargo, 1));
+            }
+            for stream in self.streams_of(key, |link| except.is_none() || link.state.is_open()) {
+                self.commands.push_back(Command::Abort(stream));
+                self.links.entry(stream).and_modify(|link| link.state = LinkState::Aborted);
+                if let Some(lane) = self.lanes.get_mut(key) {
+                    lane.links.retain(|&other| other != stream);
                 }
-                self.step_dial(cx, key, DialInput::LinkEnded);
+            }
+            self.carry(key, None);
+        }
+    }
+}
+
+/// Stalls.
+impl<T: Transport> Links<T> {
+    /// Returns the time from which the carrier of a lane is stalled; `None` if it expects nothing.
+    fn stalls_at(&self, cx: &LinkContext<'_, T>, key: LaneKey) -> Option<Instant> {
+        let link = self.links.get(&self.lanes.carrier(key)?)?;
+        let has_unacked = self.peers.outbound(key)?.in_flight() > 0;
+        link.pulse.stalls_at(has_unacked, cx.node.round_trip(key.0).unwrap_or_default())
+    }
+
+    pub(super) fn is_stalled(&self, cx: &LinkContext<'_, T>, key: LaneKey) -> bool {
+        self.stalls_at(cx, key).is_some_and(|at| at <= cx.now)
+    }
+
+    pub(super) fn on_stall_deadline(&mut self, cx: &mut LinkContext<'_, T>, stream: StreamId) {
+        let Some(key) = self.links.get(&stream).map(Link::key) else { return };
+        let stalls_at = self.stalls_at(cx, key).filter(|_| self.lanes.carrier(key) == Some(stream));
+        let Some(link) = self.links.get_mut(&stream) else { return };
+        // The link to a suspected member ends with the member, or resumes.
+        let is_suspected = || cx.node.listed(key.0).is_some_and(|listed| listed.state == State::Suspect);
+        match stalls_at {
+            None => link.pulse.has_timer = false,
+            // Not later than the shortest timeout, which may apply by then.
+            Some(at) if at > cx.now => self.set_timer(at.min(cx.now + STALLED_AFTER), stream, Timer::Stalled),
+            Some(_) if cx.now.since(link.pulse.progress()) >= GIVE_UP_AFTER && !is_suspected() => {
+                count(&mut cx.stats.links_broken);
+                self.abort(cx, stream);
+            }
+            Some(_) => {
+                self.set_timer(cx.now + STALL_CHECK, stream, Timer::Stalled);
+                self.review(cx, key);
             }
         }
     }
 
-    /// Returns the requests of a member that continue after [`LinkEvent::Broken`].
-    pub(crate) fn survivors(&self, member: MemberId, carried_parts: bool) -> Survivors {
-        let mut open = Vec::new();
-        for link in self.links.values().filter(|link| link.wire.peer() == member) {
-            match &link.state {
-                LinkState::Open if link.peer_cancels => open.push(link.id()),
-                // If the handover fails, another event follows.
-                LinkState::Requested { handover: Some(handover) } if handover.peer_cancels => {
-                    open.push(handover.id);
-                }
-                _ => {}
-            }
-        }
-        Survivors { open, has_lost_parts: carried_parts }
+    /// Asks the peer for an ack. A dead link is then reset or replaced before the next message needs it.
+    pub(super) fn probe(&mut self, stream: StreamId) {
+        self.owe(stream, Owed::Probe);
     }
 
-    /// Returns the latest epoch of a member in which it has completed a handshake.
-    pub(crate) fn epoch_of(&self, member: MemberId) -> Option<Epoch> {
-        let open = self.links.values().filter(|link| link.wire.peer() == member && link.state.can_carry());
-        open.map(|link| link.wire.epoch()).max()
-    }
-
-    /// Returns whether a link to this epoch of a member was established after a time, and is still open.
-    pub(crate) fn has_opened_after(&self, member: MemberId, epoch: Epoch, time: Instant) -> bool {
-        let mut open =
-            self.links.values().filter(|link| link.wire.peer() == member && link.state.is_established());
-        open.any(|link| link.wire.epoch() == epoch && link.times.opened > time)
-    }
-
-    /// Records whether the process of a member in this epoch leaves. That can end, if an operator has marked it as left.
-    pub(crate) fn set_peer_leaves(&mut self, member: MemberId, epoch: Epoch, leaves: bool) {
-        for link in self.links.values_mut() {
-            // A dial may have reached the next process.
-            if link.wire.peer() == member && link.wire.epoch() == epoch && !link.state.is_opening() {
-                link.peer_leaves = leaves;
-            }
+    fn owe(&mut self, stream: StreamId, owed: Owed) {
+        if let Some(link) = self.links.get_mut(&stream) {
+            link.acks.raise(owed);
+            self.schedule_write(stream);
         }
     }
 
-    /// Rule "no earlier epoch": drops the links to earlier epochs of a member.
-    pub(crate) fn break_older_epochs(&mut self, cx: &mut LinkContext<'_, T>, member: MemberId, epoch: Epoch) {
-        // Until its handshake shows the epoch, a dial may have reached the new process. If that has not
-        // responded for a while, it is the old one, and the lane would wait for it for many seconds.
-        let is_older = |link: &Link<T::Wire>| {
-            let is_known = match link.state {
-                LinkState::Connected => link.unused(cx.now) >= FIRST_DIAL_TIMEOUT,
-                LinkState::Requested { .. } => true,
-                _ => !link.state.is_opening(),
-            };
-            link.wire.peer() == member && link.wire.epoch() < epoch && is_known
+    pub(super) fn on_ack_deadline(&mut self, stream: StreamId) {
+        if let Some(link) = self.links.get_mut(&stream) {
+            link.acks.on_timer();
+            self.schedule_write(stream);
+        }
+    }
+
+    /// Writes an ack on each link to a member that matches, unless it was used within `silence`. That needs no reply.
+    pub(crate) fn keep_alive(&mut self, now: Instant, silence: Duration, matches: impl Fn(MemberId) -> bool) {
+        let is_silent = |link: &Link<T::Wire>| link.state.is_open() && link.unused(now) >= silence;
+        for stream in self.streams_where(|link| is_silent(link) && matches(link.peer)) {
+            self.owe(stream, Owed::Now);
+        }
+    }
+
+    /// Tests all links after other members have declared this one dead, and dropped theirs. The local system may report that minutes
+    /// later, if the network was partitioned.
+    pub(crate) fn probe_all(&mut self) {
+        for stream in self.streams_where(|link| link.state.is_open()) {
+            self.probe(stream);
+        }
+    }
+
+    /// Tests the links of which one end has changed its address, and dials the new address in place of the old one.
+    pub(super) fn check_addresses(&mut self, cx: &mut LinkContext<'_, T>) {
+        let own = cx.node.local_addr();
+        if self.addr.replace(own.clone()).is_some_and(|before| before != own) {
+            self.probe_all();
+        }
+        let node = &*cx.node;
+        let is_current = |link: &Link<T::Wire>| link.addr.is_none() || link.addr == node.addr_of(link.peer);
+        let is_checked = |link: &Link<T::Wire>| {
+            link.state.is_open() || link.is_direct() && link.state == LinkState::Dialing
         };
-        for stream in self.streams_where(is_older) {
-            self.step(cx, stream, Input::Break);
-        }
-        // Also if the link of those calls has broken before. Earlier releases number the calls of each run from 1.
-        for lane in Lane::ALL {
-            let lost = self.lanes.drop_outdated((member, lane), epoch);
-            cx.stats.messages_lost = cx.stats.messages_lost.saturating_add(lost);
-            self.lose(member, Tally::of(Cargo::Foreign, lost));
-        }
-    }
-
-    /// Drops all links to a dead member, and returns its queued messages as undelivered.
-    pub(crate) fn remove_member(&mut self, cx: &mut LinkContext<'_, T>, member: MemberId) {
-        for stream in self.streams_where(|link| link.wire.peer() == member) {
-            self.step(cx, stream, Input::Abort);
-        }
-        for lane in Lane::ALL {
-            let Some(undelivered) = self.lanes.remove((member, lane)) else { continue };
-            count(&mut cx.stats.links_broken);
-            for payload in undelivered {
-                self.events.push_back(LinkEvent::Undelivered(member, payload));
+        for stream in self.streams_where(|link| is_checked(link) && !is_current(link)) {
+            let Some(link) = self.links.get_mut(&stream) else { continue };
+            link.addr = cx.node.addr_of(link.peer);
+            let key = link.key();
+            if link.state.is_open() {
+                self.probe(stream);
+            } else {
+                self.abort(cx, stream);
+                self.restart_search(cx, key);
             }
         }
-        // Rule "no silent loss": one event for all of its links.
-        self.events.push_back(LinkEvent::Broken { member, epoch: None, carried_parts: true });
     }
 }

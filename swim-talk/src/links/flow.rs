@@ -5,11 +5,12 @@ use alloc::vec::Vec;
 use core::mem;
 
 use bytes::Bytes;
-use swim_codec::{CHUNK_OVERHEAD, FrameWriter, PAYLOAD_OVERHEAD};
+use swim_codec::{CHUNK_OVERHEAD, PAYLOAD_OVERHEAD};
 use swim_core::MemberId;
 
 use super::budget::{Budget, Usage};
 use super::in_flight::Ticket;
+use super::packet::{Packet, Record};
 use super::reassembly::UNGRANTED_MAX;
 use crate::header::{Cargo, HEADER_MAX, Header, Path, Payload, Received};
 use crate::message::Run;
@@ -17,22 +18,12 @@ use crate::topic::TopicKey;
 
 /// Length of a message that fits an empty frame, in bytes. A topic with more has a backlog of its own.
 pub(super) const TURN: usize = 60 * 1024;
-/// Messages shorter than this, in bytes, are not fragmented: they wait for the next frame.
-const FRAGMENTED_MIN: usize = 4 * 1024;
-/// Minimum room for a first fragment, in bytes. A receiver that discards the message needs its header and ids.
-const FIRST_FRAGMENT_MIN: usize = 512;
+/// Messages shorter than this, in bytes, are not divided: they wait for the next packet.
+const CHUNKED_MIN: usize = 4 * 1024;
+/// Minimum room for a first chunk, in bytes. A receiver that discards the message needs its header and ids.
+const FIRST_CHUNK_MIN: usize = 512;
 /// Maximum size of a credit that is kept in one frame with its request, in bytes. With [`TURN`], it fits an empty frame.
 const CREDIT_MAX: usize = 2 * 1024;
-
-/// How the peer of a link accepts messages that exceed a frame.
-#[derive(Clone, Copy, PartialEq, Eq)]
-#[cfg_attr(test, derive(Hash))]
-pub(super) enum Framing {
-    /// One at a time, to its end. Whole messages may pass between its fragments.
-    Fragments,
-    /// Several at a time. Each can be abandoned, and a long one needs a grant.
-    Chunks,
-}
 
 /// Messages that are written first in, first out.
 #[derive(Default)]
@@ -60,8 +51,7 @@ struct Topics {
 #[derive(Clone, Copy)]
 #[cfg_attr(test, derive(Hash))]
 pub(super) struct Partial {
-    /// `None` with [`Framing::Fragments`].
-    pub(super) id: Option<u32>,
+    pub(super) id: u32,
     pub(super) sent: usize,
     /// Number of bytes that may be sent.
     pub(super) allowed: usize,
@@ -69,7 +59,6 @@ pub(super) struct Partial {
 
 /// The messages that may still be started in parts, while a frame is filled.
 pub(super) struct Starts<'a> {
-    pub(super) framing: Framing,
     pub(super) left: usize,
     pub(super) last_id: &'a mut u32,
 }
@@ -78,21 +67,23 @@ pub(super) struct Starts<'a> {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Stop {
     Empty,
-    FrameFull,
+    PacketFull,
     /// It has completed a message in parts, so another flow may start one.
     Yielded,
     /// It waits for a grant, or until another flow has completed a message.
     Blocked,
 }
 
-#[cfg_attr(test, derive(Clone, Hash))]
+#[derive(Clone)]
+#[cfg_attr(test, derive(Hash))]
 pub(super) struct Queued {
     pub(super) content: Content,
     pub(super) ticket: Ticket,
     pub(super) budget: Budget,
 }
 
-#[cfg_attr(test, derive(Clone, Hash))]
+#[derive(Clone)]
+#[cfg_attr(test, derive(Hash))]
 pub(super) enum Content {
     One(Payload),
     Long(Payload),
@@ -149,11 +140,12 @@ impl Queued {
         }
     }
 
-    /// Appends its messages one by one.
-    pub(super) fn unpack(self, payloads: &mut Vec<Payload>) {
-        match self.content {
-            Content::One(payload) | Content::Long(payload) => payloads.push(payload),
-            Content::Run(_, run) => payloads.extend(run.iter().filter_map(decode)),
+    /// Returns the number of bytes that it takes in a packet, if it is written whole.
+    #[inline]
+    pub(super) fn record_len(&self) -> usize {
+        match &self.content {
+            Content::One(payload) | Content::Long(payload) => payload.encoded_len() + PAYLOAD_OVERHEAD,
+            Content::Run(..) => self.size(),
         }
     }
 }
@@ -202,11 +194,8 @@ impl Topics {
 impl Starts<'_> {
     fn next(&mut self) -> Option<Partial> {
         self.left = self.left.checked_sub(1)?;
-        if self.framing == Framing::Fragments {
-            return Some(Partial { id: None, sent: 0, allowed: usize::MAX });
-        }
         *self.last_id = self.last_id.wrapping_add(1);
-        Some(Partial { id: Some(*self.last_id), sent: 0, allowed: UNGRANTED_MAX })
+        Some(Partial { id: *self.last_id, sent: 0, allowed: UNGRANTED_MAX })
     }
 }
 
@@ -245,15 +234,9 @@ impl Flow {
         })
     }
 
-    /// Returns whether the rest of the first message must be sent.
-    pub(super) fn is_committed(&self) -> bool {
-        self.partial.is_some_and(|partial| partial.id.is_none())
-    }
-
     pub(super) fn request_position(&self, call: u32) -> Option<usize> {
-        let mut removable = self.messages.iter().enumerate().skip(self.is_committed().into());
         let is_request = |queued: &Queued| queued.payload().and_then(Payload::request) == Some(call);
-        removable.find(|(_, queued)| is_request(queued)).map(|(at, _)| at)
+        self.messages.iter().position(is_request)
     }
 }
 
@@ -287,9 +270,9 @@ impl Flow {
         Some(queued)
     }
 
-    pub(super) fn remove(&mut self, at: usize, abandoned: &mut Vec<u32>) -> Option<Queued> {
+    pub(super) fn remove(&mut self, at: usize, notices: &mut Vec<Record>) -> Option<Queued> {
         if at == 0 {
-            abandoned.extend(self.partial.take().and_then(|partial| partial.id));
+            notices.extend(self.partial.take().map(|partial| Record::Abandon(partial.id)));
         }
         let queued = self.messages.remove(at)?;
         self.subtract(&queued);
@@ -347,88 +330,47 @@ impl Flow {
         }
     }
 
-    pub(super) fn fill(
-        &mut self,
-        starts: &mut Starts<'_>,
-        frame: &mut FrameWriter<'_>,
-        written: &mut impl FnMut(Queued),
-    ) -> Stop {
+    /// Moves as many messages or chunks into a packet as fit.
+    pub(super) fn fill(&mut self, starts: &mut Starts<'_>, packet: &mut Packet) -> Stop {
         while let Some(first) = self.messages.front() {
-            let parts = match &first.content {
-                Content::One(payload) | Content::Long(payload) => payload.encoded_parts(),
-                Content::Run(..) if first.size() > frame.remaining() => return Stop::FrameFull,
-                Content::Run(_, run) => {
-                    for message in run.iter() {
-                        let _fits = frame.push_payload(&[message]);
-                    }
-                    self.pop().map(&mut *written);
-                    continue;
-                }
-            };
-            let credit = self.credit_behind(first);
-            let total = parts.iter().map(|part| part.len()).sum::<usize>();
-            let leaves_room = credit == 0 || total + PAYLOAD_OVERHEAD + credit <= frame.remaining();
-            if self.partial.is_none() && leaves_room && frame.push_payload(&parts) {
-                self.pop().map(&mut *written);
+            let (len, credit) = (first.record_len(), self.credit_behind(first));
+            if self.partial.is_none() && len + credit <= packet.remaining() {
+                self.pop_into(packet);
                 continue;
             }
-            let room = frame.remaining().saturating_sub(CHUNK_OVERHEAD + credit);
-            let partial = match self.partial {
+            let total = len - PAYLOAD_OVERHEAD;
+            let room = packet.remaining().saturating_sub(CHUNK_OVERHEAD + credit);
+            let Partial { id, sent, allowed } = match self.partial {
                 Some(partial) if partial.sent == partial.allowed => return Stop::Blocked,
-                Some(_) if room == 0 => return Stop::FrameFull,
+                Some(_) if room == 0 => return Stop::PacketFull,
                 Some(partial) => partial,
-                None if total < FRAGMENTED_MIN || room < FIRST_FRAGMENT_MIN => return Stop::FrameFull,
+                None if first.payload().is_none() || total < CHUNKED_MIN || room < FIRST_CHUNK_MIN => {
+                    return Stop::PacketFull;
+                }
                 None => match starts.next() {
                     Some(partial) => partial,
                     None => return Stop::Blocked,
                 },
             };
-            let to = total.min(partial.allowed).min(partial.sent + room);
-            let left = u32::try_from(total - to).unwrap_or(u32::MAX);
-            let bytes = slice_parts(parts, partial.sent, to);
-            let _fits = match partial.id {
-                Some(id) => frame.push_chunk(id, left, &bytes),
-                None => frame.push_fragment(left, &bytes),
-            };
-            self.partial = Some(Partial { sent: to, ..partial });
-            if left == 0 {
+            let to = total.min(allowed).min(sent + room);
+            packet.push(Record::Chunk { message: first.clone(), id, from: sent, to });
+            self.partial = Some(Partial { id, sent: to, allowed });
+            if to == total {
                 starts.left += 1;
-                self.pop().map(&mut *written);
-                if credit > 0
-                    && let Some(payload) = self.messages.front().and_then(Queued::payload)
-                    && frame.push_payload(&payload.encoded_parts())
-                {
-                    self.pop().map(&mut *written);
+                self.pop();
+                if credit > 0 {
+                    self.pop_into(packet);
                 }
                 return Stop::Yielded;
             }
         }
         Stop::Empty
     }
-}
 
-/// Returns the range `from..to` of the concatenated parts, without copying them.
-fn slice_parts(parts: [&[u8]; 3], from: usize, to: usize) -> [&[u8]; 3] {
-    let mut start = 0;
-    parts.map(|part| {
-        let clamp = |at: usize| at.saturating_sub(start).min(part.len());
-        let (from, to) = (clamp(from), clamp(to));
-        start += part.len();
-        &part[from..to]
-    })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_range_of_parts_equals_that_of_the_concatenated_parts() {
-        let parts: [&[u8]; 3] = [b"abc", b"", b"defgh"];
-        for from in 0..=8 {
-            for to in from..=8 {
-                assert_eq!(slice_parts(parts, from, to).concat(), b"abcdefgh"[from..to]);
-            }
+    #[inline]
+    fn pop_into(&mut self, packet: &mut Packet) {
+        if let Some(message) = self.pop() {
+            packet.push(Record::Whole(message));
         }
     }
 }

@@ -1,26 +1,24 @@
 //! Lanes: the queues of messages to each member, and their limits.
 
-use alloc::collections::{BTreeMap, VecDeque};
+use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
-use swim_codec::FrameWriter;
-use swim_core::{Epoch, Instant, MemberId, StreamId};
+use swim_core::{Instant, MemberId, StreamId};
 
 use super::budget::{Budget, Usage};
-use super::dial::DialState;
-use super::flow::{Content, Framing, Queued};
+use super::dial::Search;
+use super::flow::{Content, Queued};
 use super::in_flight::Ticket;
+use super::packet::Packet;
 use super::queue::Queue;
 use crate::groups::Groups;
-use crate::header::{Cargo, Payload};
+use crate::header::Payload;
 use crate::message::Run;
 use crate::topic::TopicKey;
 
 /// Number of bytes of each budget that a lane accepts whatever all lanes together hold, so that slow members do not cut off
 /// the others. The longest broadcast fits.
 const LANE_BYTES_MIN: usize = 128 << 10;
-/// More than the bytes that the first and last sequence numbers of a message count in a queue.
-const NUMBERS_BYTES_MAX: usize = 1 << 10;
 /// Maximum number of bytes of long messages of a budget on one lane, unless there is only one. They do not count for the other
 /// limits, so that they neither wait for short messages nor displace them.
 const LONG_BYTES_MAX: usize = 128 << 20;
@@ -43,12 +41,18 @@ impl Lane {
 
 pub(crate) type LaneKey = (MemberId, Lane);
 
-/// The error when queueing a message.
-#[derive(Debug)]
-pub(crate) enum QueueError {
-    Full,
-    /// All dials to the member have just failed. Returns the message, because another member may relay it.
-    Unreachable(Payload),
+/// Why a lane needs a link. Each variant includes the one before it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+#[cfg_attr(test, derive(Hash))]
+pub(crate) enum Need {
+    #[default]
+    Nothing,
+    /// The peer has asked for one, and tries the relays itself.
+    DirectLink,
+    /// Any link shows whether the peer runs.
+    Link,
+    /// It has something to send, so it also asks the peer to dial.
+    Delivery,
 }
 
 /// The lanes that are in use.
@@ -60,28 +64,27 @@ pub(crate) struct Lanes {
     pub(super) queued: Usage,
     /// Bytes allowed beyond [`Budget::total_max`], for copies of one message, which share their memory.
     pub(crate) extra_total: usize,
-    /// Bytes allowed beyond [`Budget::lane_max`], for the same reason, or for messages that move from another lane.
-    pub(crate) extra_per_lane: usize,
     /// Copy of [`TalkConfig::long_messages`](crate::TalkConfig::long_messages).
     pub(crate) has_long_messages: bool,
     /// Ticket of the last message that was queued.
     pub(crate) last_ticket: Ticket,
+    /// Id of the last message that was sent in chunks. A lane would reuse ids for which a grant can still arrive.
+    last_id: u32,
 }
 
-budgets!(Lanes {
-    returns: [all, queued, extra_total, extra_per_lane],
-    stays: [has_long_messages, last_ticket]
-});
+budgets!(Lanes { returns: [all, queued, extra_total], stays: [has_long_messages, last_ticket, last_id] });
 
 #[derive(Default)]
 #[cfg_attr(test, derive(Clone, Hash))]
 pub(super) struct LaneState {
     pub(super) queue: Queue,
-    /// The link that carries the queue.
+    /// The links that are open, or being opened.
+    pub(super) links: Vec<StreamId>,
+    /// The one that writes the packets; `None` only if none is open.
     pub(super) carrier: Option<StreamId>,
-    pub(super) dial: DialState,
-    /// Epoch of the member for which replies are queued.
-    pub(super) epoch: Option<Epoch>,
+    pub(super) search: Option<Search>,
+    /// Applies while it has nothing to send.
+    pub(super) need: Need,
 }
 
 impl LaneState {
@@ -134,21 +137,9 @@ impl Lanes {
             Some(own)
         } else if own == Budget::Protocol && self.fits(lane, Budget::Messages, payload.topic, size) {
             Some(Budget::Messages)
-        } else if self.follows_its_numbers(lane, own, payload) {
-            Some(own)
         } else {
             None
         }
-    }
-
-    /// Returns whether a relayed message needs a whole queue, and so little is ahead of it that this can be its own
-    /// sequence numbers. Its sender's empty queue has accepted it, and cannot know that this one waits for a dial.
-    fn follows_its_numbers(&self, lane: Option<&LaneState>, budget: Budget, payload: &Payload) -> bool {
-        // Long messages have a limit of their own, and hardly count in the usage.
-        payload.cargo == Cargo::Foreign
-            && !self.is_long(payload.size())
-            && (budget.lane_max() - NUMBERS_BYTES_MAX..=self.room(budget)).contains(&payload.size())
-            && lane.is_some_and(|lane| lane.queue.usage()[budget] <= NUMBERS_BYTES_MAX)
     }
 
     /// Returns whether a message fits a budget. `lane` is `None` if that is not in use yet.
@@ -164,7 +155,7 @@ impl Lanes {
         let Some(LaneState { queue, .. }) = lane else { return true };
         let queued = queue.bytes_for(budget, topic);
         // An empty queue accepts a message of any length.
-        if queued == 0 || queued + size <= budget.lane_max() + self.extra_per_lane {
+        if queued == 0 || queued + size <= budget.lane_max() {
             return true;
         }
         if queue.has_reserve(budget, topic, size) {
@@ -179,26 +170,18 @@ impl Lanes {
 
 /// Queues.
 impl Lanes {
-    /// Queues a message, and returns its lane, which may need a link.
-    pub(super) fn push(
-        &mut self,
-        now: Instant,
-        key: LaneKey,
-        payload: Payload,
-    ) -> Result<&mut LaneState, QueueError> {
+    /// Queues a message, and returns its lane, which may need a link. Returns `None` if the queue is full.
+    pub(super) fn push(&mut self, now: Instant, key: LaneKey, payload: Payload) -> Option<&mut LaneState> {
         // Before the lane is added: nothing would remove one without a message or a dial.
-        let budget = self.budget_for(key, &payload).ok_or(QueueError::Full)?;
+        let budget = self.budget_for(key, &payload)?;
         let is_long = self.is_long(payload.size());
         let lane = self.all.entry(key).or_default();
-        if matches!(lane.dial, DialState::CoolingDown { until, .. } if now < until) {
-            return Err(QueueError::Unreachable(payload));
-        }
         let content = if is_long { Content::Long(payload) } else { Content::One(payload) };
         let queued = Queued { content, ticket: self.last_ticket.next(), budget };
         self.queued[budget] += queued.size();
         lane.queue.expire_groups(now);
         lane.queue.push(queued);
-        Ok(lane)
+        Some(lane)
     }
 
     /// Queues encoded messages, and returns the link of their lane.
@@ -230,20 +213,11 @@ impl Lanes {
         self.update(key, |queue| queue.push_ahead(payload));
     }
 
-    /// Moves as many messages into a frame as fit, and passes those that are complete to `written`.
-    pub(super) fn fill(
-        &mut self,
-        key: LaneKey,
-        framing: Framing,
-        frame: &mut FrameWriter<'_>,
-        mut written: impl FnMut(Queued),
-    ) {
-        self.update(key, |queue| queue.fill(framing, frame, &mut written));
-    }
-
-    /// Queues messages that were written but have not arrived, before the others of their topics.
-    pub(super) fn requeue(&mut self, key: LaneKey, messages: VecDeque<Queued>) {
-        self.update(key, |queue| queue.requeue(messages));
+    /// Moves as many records into a packet as fit.
+    pub(super) fn fill(&mut self, key: LaneKey, packet: &mut Packet) {
+        let mut last_id = self.last_id;
+        self.update(key, |queue| queue.fill(&mut last_id, packet));
+        self.last_id = last_id;
     }
 
     /// Removes a request of which the member will never have all. Returns whether there was one.
@@ -257,44 +231,19 @@ impl Lanes {
         lanes.any(|lane| lane.queue.has_request(call))
     }
 
-    pub(crate) fn has_queued(&self, key: LaneKey) -> bool {
-        self.get(key).is_some_and(|lane| !lane.is_empty())
+    /// Sends the partly sent messages from their start again: the next session does not have their parts.
+    pub(super) fn restart(&mut self, key: LaneKey) {
+        self.update(key, Queue::restart);
     }
 
-    pub(super) fn has_partial(&self, key: LaneKey) -> bool {
-        self.get(key).is_some_and(|lane| lane.queue.has_partial())
-    }
-
-    /// Removes the messages of which a part was sent, and returns what they carried.
-    pub(super) fn drop_partials(&mut self, key: LaneKey) -> Vec<Cargo> {
-        self.update(key, Queue::drop_partials).unwrap_or_default()
-    }
-
-    /// Removes the replies and [passed-on messages](Payload::is_passed_on_unnumbered) that were queued for a member before it
-    /// restarted in this epoch. Returns the number of those messages.
-    pub(super) fn drop_outdated(&mut self, key: LaneKey, epoch: Epoch) -> u64 {
-        let Some(lane) = self.all.get_mut(&key) else { return 0 };
-        if lane.epoch.is_none_or(|before| before >= epoch) {
-            return 0;
-        }
-        lane.epoch = Some(epoch);
-        self.take_where(key, |payload| payload.reply().is_some());
-        self.take_where(key, Payload::is_passed_on_unnumbered).len() as u64
-    }
-
-    /// Sends the partly sent messages from their start again: the next link does not have their parts.
-    pub(super) fn restart_partials(&mut self, key: LaneKey) {
-        self.update(key, Queue::restart_partials);
-    }
-
-    /// Removes and returns the messages that match, unless the rest of one must be sent.
+    /// Removes and returns the messages that match.
     pub(super) fn take_where(&mut self, key: LaneKey, matches: impl Fn(&Payload) -> bool) -> Vec<Payload> {
         self.update(key, |queue| queue.take_where(matches)).unwrap_or_default()
     }
 
     /// Removes and returns all messages of a lane.
-    pub(super) fn take_all(&mut self, key: LaneKey) -> Vec<Payload> {
-        self.update(key, |queue| core::mem::take(queue).into_payloads()).unwrap_or_default()
+    pub(super) fn take_all(&mut self, key: LaneKey) -> Vec<Queued> {
+        self.update(key, |queue| core::mem::take(queue).into_messages()).unwrap_or_default()
     }
 
     /// Changes a queue, and updates the total number of queued bytes.
@@ -310,12 +259,6 @@ impl Lanes {
         self.get(key)?.carrier
     }
 
-    /// Returns whether a link is the carrier of its lane, and has something to write.
-    #[inline]
-    pub(super) fn has_messages_for(&self, key: LaneKey, stream: StreamId, framing: Framing) -> bool {
-        self.get(key).is_some_and(|lane| lane.carrier == Some(stream) && lane.queue.can_write(framing))
-    }
-
     pub(super) fn get(&self, key: LaneKey) -> Option<&LaneState> {
         self.all.get(&key)
     }
@@ -328,25 +271,22 @@ impl Lanes {
         self.all.entry(key).or_default()
     }
 
-    /// Removes a lane, and returns the messages that were queued.
-    pub(super) fn remove(&mut self, key: LaneKey) -> Option<Vec<Payload>> {
-        let queued = self.update(key, |queue| core::mem::take(queue).into_payloads());
-        self.all.remove(&key);
-        queued
+    /// Removes a lane that has no message.
+    pub(super) fn remove(&mut self, key: LaneKey) {
+        let removed = self.all.remove(&key);
+        debug_assert!(removed.is_none_or(|lane| lane.is_empty()), "its messages are still counted");
     }
 
     pub(super) fn iter(&self) -> impl Iterator<Item = (LaneKey, &LaneState)> {
         self.all.iter().map(|(&key, lane)| (key, lane))
-    }
-
-    pub(super) fn members(&self) -> impl Iterator<Item = MemberId> {
-        self.all.keys().map(|&(member, _)| member)
     }
 }
 
 #[cfg(test)]
 mod tests {
     use alloc::vec;
+
+    use swim_core::Epoch;
 
     use super::*;
     use crate::TopicId;
@@ -355,7 +295,7 @@ mod tests {
     const TOPIC: TopicId = TopicId::new("test/lanes", "raw");
 
     #[test]
-    fn a_relay_queues_no_more_long_messages_than_their_limit() {
+    fn a_forwarder_queues_no_more_long_messages_than_their_limit() {
         let member = MemberId::from_bytes([1; 8]);
         let number = SeqNo::new(Epoch::new(1).unwrap(), 1);
         let header = Header::Tell { topic: TOPIC.raw(), number, ids: Ids::default() };
@@ -363,7 +303,7 @@ mod tests {
         let payload = Payload::forward(member, 1, &[member], message.encode()).into_foreign();
         let mut lanes = Lanes { has_long_messages: true, ..Lanes::default() };
         let queued =
-            (0..20).filter(|_| lanes.push(Instant::ZERO, (member, Lane::Bulk), payload.clone()).is_ok());
+            (0..20).filter(|_| lanes.push(Instant::ZERO, (member, Lane::Bulk), payload.clone()).is_some());
         assert_eq!(queued.count(), LONG_BYTES_MAX / 16_000_000);
     }
 }

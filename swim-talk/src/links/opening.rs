@@ -1,167 +1,302 @@
-//! How links are established: dialled, dialled again after a failure, or accepted.
+//! How links are established: dialled directly or through a relay, or accepted.
 
+use alloc::vec::Vec;
 use core::net::IpAddr;
 use core::time::Duration;
 
-use swim_codec::{LinkMessage, LinkMessages};
+use swim_codec::{Greeting, LinkMessage, LinkMessages};
 use swim_core::{Addr, Instant, MemberId, State, StreamId};
 
-use super::dial::{DIAL_TIMEOUT, DialInput, DialVerdict, LaneView};
-use super::lanes::{Lane, LaneKey};
-use super::receipts::GRACE_MAX;
-use super::replacement::Resume;
-use super::send::{Announce, Command, WriteState};
-use super::state::{Input, LinkState};
-use super::transport::{Transport, Wire};
-use super::{Link, LinkContext, LinkDeadline, LinkEvent, Links};
+use super::dial::{DIAL_TIMEOUT, REDIAL_DELAY, Search};
+use super::lanes::{Lane, LaneKey, Need};
+use super::link::{Link, LinkState, Pulse, Route};
+use super::send::Command;
+use super::session::{Meeting, Outbound};
+use super::transport::{Listed, Transport, Wire};
+use super::{Deadline, LinkContext, LinkEvent, Links, Timer};
 use crate::stats::count;
+use crate::version::VERSION;
 
 /// Maximum time until a member that was reached accepts the link. It may have many others to accept first.
 const ACCEPT_TIMEOUT: Duration = Duration::from_secs(10);
-/// Maximum number of links that one peer opens here. Both members may dial both lanes at the same time.
-const LINKS_PER_PEER: usize = 4;
-/// A link that was idle for this time can be closed in favour of another one.
-const EVICTABLE_AFTER: Duration = Duration::from_secs(1);
+/// Number of relays that a lane tries in one round.
+const RELAYS_AT_ONCE: usize = 3;
+/// Interval at which a lane with a tunnel tries a direct dial. A tunnel that outlasts its cause would fail with its relay.
+const SHORTCUT_INTERVAL: Duration = Duration::from_secs(5);
 
-/// The first frame of a dialler.
-struct LinkRequest {
-    lane: Lane,
-    /// Set if the dialler has no other link of the lane.
-    is_only: bool,
-    /// The dialler's position on the link that this one continues.
-    resume: Option<Resume>,
+/// The first frame of an end.
+enum Opening {
+    /// With the number of its ack.
+    Link(Lane, Greeting, u64),
+    Tunnel(MemberId),
 }
 
-impl LinkRequest {
-    /// Returns `None` unless the frame starts with the announcement of a known lane.
-    fn decode(frame: &[u8]) -> Option<Self> {
-        let mut messages = LinkMessages::new(frame);
-        let Some(Ok(LinkMessage::Open(open))) = messages.next() else { return None };
-        let lane = *Lane::ALL.get(usize::from(open.lane))?;
-        let resume = match messages.next() {
-            Some(Ok(LinkMessage::Resume { link, received })) => Some(Resume { link, received }),
+impl Opening {
+    /// Returns `None` for another version, or a malformed frame.
+    fn decode(mut messages: LinkMessages<'_>) -> Option<Self> {
+        let LinkMessage::Open(open) = messages.next()?.ok()? else { return None };
+        let lane = *Lane::ALL.get(usize::from(open.lane)).filter(|_| open.version == VERSION)?;
+        match (messages.next()?.ok()?, messages.next()) {
+            (LinkMessage::Tunnel(to), _) => Some(Self::Tunnel(to)),
+            (LinkMessage::Greeting(greeting), Some(Ok(LinkMessage::Ack { next }))) => {
+                Some(Self::Link(lane, greeting, next))
+            }
             _ => None,
-        };
-        Some(Self { lane, is_only: open.is_only, resume })
+        }
     }
 }
 
-/// Dialled links.
+/// The search of a lane.
 impl<T: Transport> Links<T> {
-    /// Passes an input to the state machine of a lane's dials, and carries out its verdict.
-    pub(super) fn step_dial(&mut self, cx: &mut LinkContext<'_, T>, key: LaneKey, input: DialInput) {
-        let Some(lane) = self.lanes.get_mut(key) else {
-            if matches!(input, DialInput::Unreached | DialInput::Rejected | DialInput::NotLive) {
-                violated!("a lane stays while it is dialled");
+    /// Dials a live member although no message is queued, until it is reached or counts as unreachable.
+    pub(crate) fn connect(&mut self, cx: &mut LinkContext<'_, T>, to: MemberId, lane: Lane, need: Need) {
+        if !self.has_link(to, lane) && cx.node.listed(to).is_some_and(Listed::is_live) {
+            self.peers.activate(cx.node, to);
+            let state = self.lanes.get_or_insert((to, lane));
+            state.need = state.need.max(need);
+            self.review(cx, (to, lane));
+        }
+    }
+
+    /// Dials a member that has asked for it. A link that this end still has is probably dead.
+    pub(crate) fn dial_back(&mut self, cx: &mut LinkContext<'_, T>, to: MemberId, lane: Lane) {
+        match self.lanes.carrier((to, lane)) {
+            Some(stream) => self.probe(stream),
+            None => self.connect(cx, to, lane, Need::DirectLink),
+        }
+    }
+
+    /// Rule "whoever has packets, dials": starts or stops the search of a lane, and removes one that is at rest.
+    pub(super) fn review(&mut self, cx: &mut LinkContext<'_, T>, key: LaneKey) {
+        self.review_at(cx, key, cx.now);
+    }
+
+    /// Like [`review`](Self::review), with a pause before the first dial: a peer that ends each link must cause no busy loop.
+    pub(super) fn review_soon(&mut self, cx: &mut LinkContext<'_, T>, key: LaneKey) {
+        self.review_at(cx, key, cx.now + REDIAL_DELAY);
+    }
+
+    fn review_at(&mut self, cx: &mut LinkContext<'_, T>, key: LaneKey, start: Instant) {
+        let (has_work, need) = (self.has_work(key), self.need(cx, key));
+        let Some(lane) = self.lanes.get_mut(key) else { return };
+        if need == Need::Nothing {
+            let is_at_rest = lane.links.is_empty() && !has_work;
+            // Its dials continue: over a long distance, each call may time out before the link opens.
+            self.stop_search(key);
+            if is_at_rest {
+                // Rule "nothing at rest".
+                self.lanes.remove(key);
             }
+        } else if lane.search.is_none() {
+            lane.search = Some(Search::new(start, cx.node.random()));
+            if start > cx.now {
+                self.deadlines.insert((start, Deadline::Round(key)));
+            } else {
+                self.run_round(cx, key);
+            }
+        }
+    }
+
+    /// Returns whether a lane has records to write, or packets without an ack.
+    pub(super) fn has_work(&self, key: LaneKey) -> bool {
+        self.lanes.get(key).is_some_and(|lane| lane.queue.has_records())
+            || self.peers.outbound(key).is_some_and(Outbound::has_unacked)
+    }
+
+    fn need(&self, cx: &LinkContext<'_, T>, key: LaneKey) -> Need {
+        match self.lanes.get(key) {
+            _ if self.peers.is_gone(key.0) => Need::Nothing,
+            Some(lane) if lane.carrier.is_none() && self.has_work(key) => Need::Delivery,
+            Some(lane) if lane.carrier.is_none() => lane.need,
+            Some(_) if self.is_stalled(cx, key) => Need::Delivery,
+            Some(_) | None => Need::Nothing,
+        }
+    }
+
+    pub(super) fn stop_search(&mut self, key: LaneKey) {
+        if let Some(search) = self.lanes.get_mut(key).and_then(|lane| lane.search.take()) {
+            self.deadlines.remove(&(search.next(), Deadline::Round(key)));
+        }
+    }
+
+    /// Starts a search again, because the failed dials say nothing about a member that has restarted or moved since.
+    pub(super) fn restart_search(&mut self, cx: &mut LinkContext<'_, T>, key: LaneKey) {
+        self.stop_search(key);
+        self.review(cx, key);
+    }
+
+    pub(super) fn run_round(&mut self, cx: &mut LinkContext<'_, T>, key: LaneKey) {
+        let need = self.need(cx, key);
+        if need == Need::Nothing {
+            return self.review(cx, key);
+        }
+        let (member, now) = (key.0, cx.now);
+        let direct = self.links_of(key).find(|(_, link)| link.is_direct() && link.state.is_opening());
+        // The member's system has responded, so it may only be busy.
+        let is_answered = direct.is_some_and(|(_, link)| link.state != LinkState::Dialing);
+        let is_dialing = direct.is_some();
+        let Some(lane) = self.lanes.get_mut(key) else { return };
+        let Some(search) = &mut lane.search else { return violated!("only a search has rounds") };
+        let round = search.round(now, cx.node.round_trip(member).unwrap_or_default(), || cx.node.random());
+        self.deadlines.insert((search.next(), Deadline::Round(key)));
+        let (age, has_link) = (search.age(now), lane.carrier.is_some());
+        if need == Need::DirectLink {
+            lane.need = Need::Nothing;
+        }
+        let listed = cx.node.listed(member).filter(|listed| listed.is_live());
+
+        if !has_link && age >= ACCEPT_TIMEOUT && listed.is_some_and(|listed| !listed.talks) {
+            // It has restarted without messaging.
+            return self.forget(cx, member);
+        } else if !has_link && round.is_late {
+            lane.need = Need::Nothing;
+            self.return_urgent(key);
+            if round.is_unreachable && !is_answered {
+                self.events.push_back(LinkEvent::Unreachable(member, key.1));
+            }
+        }
+        // A suspected member may be overloaded, and dials would add to that. No relay reaches it either.
+        let is_alive = listed.is_some_and(|listed| listed.state == State::Alive);
+        if let Some(timeout) = round.dial_timeout.filter(|_| !is_dialing && (is_alive || !has_link)) {
+            self.dial(cx, key, Route::Direct, timeout);
+        }
+        let is_blocked = round.tries_relays && !is_answered;
+        if need == Need::Delivery && (is_blocked || listed.is_none()) {
+            self.events.push_back(LinkEvent::Undialable(member, key.1));
+        }
+        if need == Need::DirectLink || !is_alive {
+        } else if is_blocked {
+            self.dial_relays(cx, key);
+        } else if round.is_first
+            && let Some(relay) = self.peers.get(member).and_then(|peer| peer.relay)
+        {
+            self.dial(cx, key, Route::ToRelay(relay), 2 * DIAL_TIMEOUT);
+        }
+    }
+
+    /// Asks the next few relays for a tunnel.
+    fn dial_relays(&mut self, cx: &mut LinkContext<'_, T>, key: LaneKey) {
+        // If many members are cut off, direct dials to the others must still have room.
+        let opening = self.links.values().filter(|link| !link.is_direct() && link.state.is_opening()).count();
+        let room = (cx.config.max_links / 4).max(RELAYS_AT_ONCE).saturating_sub(opening);
+        let mut relays = cx.node.relays();
+        relays.retain(|&relay| relay != key.0);
+        for _ in 0..RELAYS_AT_ONCE.min(room).min(relays.len()) {
+            let Some(search) = self.search_of(key) else { return };
+            search.relay = search.relay.wrapping_add(1);
+            let relay = relays[search.relay % relays.len()];
+            let routes = [Route::ToRelay(relay), Route::Tunnel(Some(relay))];
+            if !self.links_of(key).any(|(_, link)| link.state.is_opening() && routes.contains(&link.route)) {
+                self.dial(cx, key, Route::ToRelay(relay), 2 * DIAL_TIMEOUT);
+            }
+        }
+    }
+
+    fn dial(&mut self, cx: &mut LinkContext<'_, T>, key: LaneKey, route: Route, timeout: Duration) {
+        let to = if let Route::ToRelay(relay) = route { relay } else { key.0 };
+        // A replacement takes the place of its link.
+        if !self.has_link(key.0, key.1) && !self.make_room(cx, 1) {
+            return self.search_of(key).into_iter().for_each(|search| search.on_no_room(cx.now));
+        }
+        let Some(lane) = self.lanes.get_mut(key) else { return };
+        let Some((wire, addr)) = cx.node.dial_link(to) else { return };
+        let stream = wire.stream();
+        lane.links.push(stream);
+        self.links.insert(stream, Link { addr: Some(addr.clone()), ..Link::new(wire, key, route, cx.now) });
+        self.commands.push_back(Command::Connect(stream, addr));
+        self.set_timer(cx.now + timeout, stream, Timer::Opening);
+    }
+
+    fn search_of(&mut self, key: LaneKey) -> Option<&mut Search> {
+        self.lanes.get_mut(key)?.search.as_mut()
+    }
+
+    /// Tells the search of a lane that its direct dial has ended in this state.
+    pub(super) fn on_dial_ended(&mut self, cx: &mut LinkContext<'_, T>, key: LaneKey, state: LinkState) {
+        match self.search_of(key) {
+            Some(search) if state == LinkState::Dialing => search.on_unreached(),
+            Some(search) => search.on_refused(cx.now, cx.node.random()),
+            None => {}
+        }
+    }
+
+    pub(super) fn on_opening_deadline(&mut self, cx: &mut LinkContext<'_, T>, stream: StreamId) {
+        let Some(link) = self.links.get(&stream).filter(|link| link.state.is_opening()) else { return };
+        let is_reached = match link.state {
+            LinkState::Dialing => false,
+            LinkState::Connected => link.is_direct(),
+            _ => true,
+        };
+        if is_reached && link.unused(cx.now) < ACCEPT_TIMEOUT {
+            // Another dial would only wait behind this one.
+            self.set_timer(link.used + ACCEPT_TIMEOUT, stream, Timer::Opening);
+        } else {
+            self.abort(cx, stream);
+        }
+    }
+
+    pub(super) fn on_shortcut_deadline(&mut self, cx: &mut LinkContext<'_, T>, stream: StreamId) {
+        let Some(key) = self.links.get(&stream).filter(|link| link.state.is_open()).map(Link::key) else {
             return;
         };
-        let view = LaneView {
-            now: cx.now,
-            has_link: lane.carrier.is_some(),
-            has_messages: !lane.is_empty(),
-            epoch: cx.node.epoch_of(key.0),
-        };
-        let (state, verdict) = lane.dial.next(input, view);
-        lane.dial = state;
-        match verdict {
-            DialVerdict::Wait => {}
-            DialVerdict::Dial(timeout) => self.dial(cx, key, timeout),
-            DialVerdict::Retry(delay) => {
-                self.deadlines.insert((cx.now + delay, LinkDeadline::Redial(key)));
-            }
-            DialVerdict::BackOff(mean) => {
-                // With jitter, members that were rejected together do not all return together.
-                let random = u32::try_from(cx.node.random() % 1_024).unwrap_or(0);
-                let delay = mean / 2 + mean * random / 1_024;
-                self.deadlines.insert((cx.now + delay, LinkDeadline::Redial(key)));
-                self.return_late_requests(cx.now, key);
-            }
-            DialVerdict::KeepLink => self.give_up_if_stalled(cx, key),
-            DialVerdict::Unreachable(cooldown_end) => {
-                for payload in self.lanes.take_all(key) {
-                    self.events.push_back(LinkEvent::Undelivered(key.0, payload));
-                }
-                self.events.push_back(LinkEvent::Unreachable(key.0, key.1));
-                self.deadlines.insert((cooldown_end, LinkDeadline::Redial(key)));
-            }
-            DialVerdict::RemoveLane => drop(self.lanes.remove(key)),
+        self.set_timer(cx.now + SHORTCUT_INTERVAL, stream, Timer::Shortcut);
+        if !self.links_of(key).any(|(_, link)| link.is_direct()) {
+            self.dial(cx, key, Route::Direct, DIAL_TIMEOUT);
         }
     }
+}
 
-    fn dial(&mut self, cx: &mut LinkContext<'_, T>, key: LaneKey, timeout: Duration) {
-        let (to, lane) = key;
-        // A replacement takes the place of its link.
-        if !self.has_link(to, lane) && !self.make_room(cx) {
-            return self.step_dial(cx, key, DialInput::Rejected);
-        }
-        let Some((wire, addr)) = cx.node.dial_link(to) else {
-            return self.step_dial(cx, key, DialInput::NotLive);
-        };
-        let stream = wire.stream();
-        self.links.insert(stream, Link::new(wire, lane, LinkState::Dialing, None, cx.now));
-        self.commands.push_back(Command::Connect(stream, addr));
-        let due = cx.now + timeout + 4 * cx.node.round_trip(to).unwrap_or_default();
-        self.deadlines.insert((due, LinkDeadline::Established(stream)));
-    }
-
-    fn return_late_requests(&mut self, now: Instant, key: LaneKey) {
-        let Some(lane) = self.lanes.get(key) else { return };
-        if lane.dial.is_too_slow_for_requests(now) {
-            for request in self.lanes.take_where(key, |payload| payload.request().is_some()) {
-                self.schedule_lane(key);
-                self.events.push_back(LinkEvent::Undelivered(key.0, request));
-            }
-        }
-    }
-
-    pub(super) fn on_dial_deadline(&mut self, cx: &mut LinkContext<'_, T>, stream: StreamId) {
-        let Some(link) = self.links.get(&stream) else { return };
-        let key = link.lane_key();
-        match link.state {
-            LinkState::Dialing => {
-                self.step_dial(cx, key, DialInput::TimedOut);
-                self.step(cx, stream, Input::Break);
-            }
-            // The member was reached, so another dial would only wait behind this one.
-            LinkState::Connected | LinkState::Requested { .. } if link.unused(cx.now) < ACCEPT_TIMEOUT => {
-                self.deadlines.insert((cx.now + DIAL_TIMEOUT, LinkDeadline::Established(stream)));
-                self.return_late_requests(cx.now, key);
-            }
-            LinkState::Connected | LinkState::Requested { .. } => self.step(cx, stream, Input::Break),
-            // The dial has ended in time.
-            _ => {}
-        }
-    }
-
-    /// Allows new dials to a member if it has restarted since the last ones.
-    pub(crate) fn end_cooldown(&mut self, cx: &mut LinkContext<'_, T>, member: MemberId) {
-        for lane in Lane::ALL {
-            self.step_dial(cx, (member, lane), DialInput::MemberChanged);
-        }
-    }
-
-    /// Announces a dialled link after the handshake, as the successor of a stalled link if it `replaces` one.
-    pub(super) fn request_link(
+/// The handshake.
+impl<T: Transport> Links<T> {
+    /// Reads the next frame of a dialled link that is not open yet. Returns `false` if the input has no complete one.
+    pub(super) fn read_opening(
         &mut self,
         cx: &mut LinkContext<'_, T>,
         stream: StreamId,
-        key: LaneKey,
-        replaces: Option<StreamId>,
-    ) {
-        let handover = replaces.and_then(|stalled| self.retire(cx, stalled, stream));
-        let mut others = self.links.iter().filter(|(other, _)| **other != stream);
-        let is_only = !others.any(|(_, link)| link.lane_key() == key && !link.state.is_aborted());
-        let Some(link) = self.links.get_mut(&stream) else { return violated!("a stream in use has a link") };
-        link.announce = Announce::Now { is_only, resume: handover.as_ref().map(|handover| handover.own) };
-        link.state = LinkState::Requested { handover };
+        bytes: &mut &mut [u8],
+    ) -> bool {
+        let Some(link) = self.links.get_mut(&stream) else { return false };
+        let opening = match cx.node.read_link(&mut link.wire, bytes) {
+            Ok(Some(messages)) => Opening::decode(messages),
+            Ok(None) => return false,
+            Err(_) => {
+                count(&mut cx.stats.links_malformed);
+                self.abort(cx, stream);
+                return false;
+            }
+        };
+        match (link.state, opening) {
+            (LinkState::Dialing | LinkState::Connected, _) if link.wire.is_ready() => {
+                self.on_challenge(cx, stream);
+            }
+            (LinkState::Requested, Some(Opening::Link(_, greeting, next))) => {
+                self.meet(cx, stream, greeting, next);
+            }
+            _ => self.abort(cx, stream),
+        }
+        true
+    }
+
+    fn on_challenge(&mut self, cx: &mut LinkContext<'_, T>, stream: StreamId) {
+        let Some(link) = self.links.get(&stream) else { return };
+        let (key, now) = (link.key(), cx.now);
+        let is_as_good = |other: &Link<T::Wire>| other.is_direct() || !link.is_direct();
+        // Rule "replaced only by a working link": the old one makes progress again. Or another dial was faster.
+        let is_redundant = self.links_of(key).any(|(other_stream, other)| match other.state {
+            _ if other.wire.peer() != key.0 || !is_as_good(other) => false,
+            LinkState::Greeting | LinkState::Requested => other.unused(now) < DIAL_TIMEOUT,
+            _ => self.lanes.carrier(key) == Some(other_stream) && !self.is_stalled(cx, key),
+        });
+        if is_redundant {
+            return self.abort(cx, stream);
+        }
+        if let Some(link) = self.links.get_mut(&stream) {
+            (link.state, link.used) = (LinkState::Greeting, now);
+        }
         self.schedule_write(stream);
     }
-}
 
-/// Accepted links.
-impl<T: Transport> Links<T> {
-    /// Accepts or refuses a link. `opening` is the body of its first frame, and `rest` the input after that.
+    /// Accepts or refuses a link or a tunnel. `opening` is the body of its first frame, and `rest` the input after that.
     pub(crate) fn accept(
         &mut self,
         cx: &mut LinkContext<'_, T>,
@@ -170,119 +305,146 @@ impl<T: Transport> Links<T> {
         opening: &[u8],
         rest: &mut [u8],
     ) {
-        let stream = wire.stream();
-        let peer = wire.peer();
-        let host = from.and_then(Addr::as_ip).map(|addr| addr.ip());
-        // Rule "no earlier epoch": the link may be the first sign of a restart.
-        self.break_older_epochs(cx, peer, wire.epoch());
-
-        let request = LinkRequest::decode(opening);
-        let mut replaced = None;
-        if let Some(LinkRequest { lane, is_only, resume }) = request {
-            if is_only {
-                self.drop_half_open(cx, (peer, lane));
+        let (stream, member) = (wire.stream(), wire.peer());
+        let remote_host = from.and_then(Addr::as_ip).map(|addr| addr.ip());
+        let lane = match Opening::decode(LinkMessages::new(opening)) {
+            Some(Opening::Tunnel(to)) if self.open_tunnel(cx, stream, to) => return,
+            // A replacement takes the place of its link.
+            Some(Opening::Link(lane, greeting, next))
+                if self.has_link(member, lane)
+                    || self.is_within_share(cx, member, remote_host) && self.make_room(cx, 1) =>
+            {
+                Some((lane, greeting, next))
             }
-            if let Some(theirs) = resume {
-                replaced = self.find_replaced((peer, lane), theirs.link).map(|old| (old, theirs));
-            }
-        }
-        // A replacement takes the place of its link.
-        let has_room = replaced.is_some() || (self.is_within_share(cx, peer, host) && self.make_room(cx));
-        let lane = request.as_ref().map_or(Lane::Quick, |request| request.lane);
-        self.links.insert(stream, Link::new(wire, lane, LinkState::Accepting, host, cx.now));
-        if request.is_none() || !has_room {
+            _ => None,
+        };
+        let key = (member, lane.map_or(Lane::Quick, |(lane, ..)| lane));
+        let is_tunnel = lane.is_some_and(|(_, greeting, _)| greeting.is_tunnel);
+        let route = if is_tunnel { Route::Tunnel(None) } else { Route::Direct };
+        let link = Link { state: LinkState::Requested, remote_host, ..Link::new(wire, key, route, cx.now) };
+        self.links.insert(stream, link);
+        let Some((_, greeting, next)) = lane else {
             count(&mut cx.stats.links_refused);
-            return self.step(cx, stream, Input::Abort);
+            return self.abort(cx, stream);
+        };
+        self.peers.activate(cx.node, member);
+        self.lanes.get_or_insert(key).links.push(stream);
+        self.meet(cx, stream, greeting, next);
+        if !rest.is_empty() {
+            self.read(cx, stream, rest);
         }
-
-        let resume = replaced.and_then(|(old, theirs)| self.accept_handover(cx, old, stream, theirs));
-        if let Some(link) = self.links.get_mut(&stream) {
-            // Rule "accepted first": the peer sends no message before it receives this frame.
-            link.announce = Announce::Now { is_only: false, resume };
-        }
-        self.step(cx, stream, Input::Admit);
-        self.read(cx, stream, Some(opening), rest);
     }
 
     /// Returns whether a peer on this host may open another link.
-    fn is_within_share(&self, cx: &LinkContext<'_, T>, peer: MemberId, host: Option<IpAddr>) -> bool {
-        let of_peer = self.links.values().filter(|link| link.wire.peer() == peer && link.state.is_counted());
-        if of_peer.count() >= LINKS_PER_PEER {
+    fn is_within_share(&self, cx: &LinkContext<'_, T>, member: MemberId, host: Option<IpAddr>) -> bool {
+        // All members may run on one host. Unknown ones get half of the links, so invented names cannot use up all.
+        cx.node.listed(member).is_some_and(Listed::is_live) || {
+            let accepted = self.links.values().filter(|link| link.remote_host.is_some());
+            accepted.filter(|link| link.remote_host == host).count() < cx.config.max_links / 2
+        }
+    }
+
+    /// Relays an accepted stream to a live member, unless tunnels would take more than half of the links.
+    fn open_tunnel(&mut self, cx: &mut LinkContext<'_, T>, accepted: StreamId, to: MemberId) -> bool {
+        if self.tunnels.count_streams() + 2 > cx.config.max_links / 2 || !self.make_room(cx, 2) {
             return false;
         }
-        match cx.node.state_of(peer) {
-            // All members may run on one host.
-            Some(State::Alive | State::Suspect) => true,
-            // Unknown ones get half of the links, so invented names cannot use up all.
-            _ => {
-                let accepted = self.links.values().filter(|link| link.remote_host.is_some());
-                accepted.filter(|link| link.remote_host == host).count() < cx.config.max_links / 2
-            }
-        }
-    }
-
-    /// Drops the links of a lane after the peer has dialled it, and has no other link. Responses would be lost on them.
-    fn drop_half_open(&mut self, cx: &mut LinkContext<'_, T>, key: LaneKey) {
-        for stream in self.streams_where(|link| link.lane_key() == key && link.state.can_carry()) {
-            let Some(link) = self.links.get(&stream) else { continue };
-            if matches!(stream, StreamId::Dialed(_)) && cx.now.since(link.times.opened) < ACCEPT_TIMEOUT {
-                // The peer may have accepted this one after it has dialled.
-                self.probe(stream);
-            } else {
-                self.step(cx, stream, Input::Break);
-            }
-        }
-    }
-}
-
-/// Both.
-impl<T: Transport> Links<T> {
-    /// Returns whether another link is allowed. If necessary, closes the one that was idle for longest.
-    fn make_room(&mut self, cx: &mut LinkContext<'_, T>) -> bool {
-        if self.links.values().filter(|link| link.state.is_counted()).count() < cx.config.max_links {
-            return true;
-        }
-        let evictable = self.links.iter().filter(|(_, link)| self.is_evictable(cx.now, link));
-        let Some((&stream, _)) = evictable.min_by_key(|(_, link)| link.times.used) else { return false };
-        self.step(cx, stream, Input::Close);
+        let Some((wire, addr)) = cx.node.dial_link(to) else { return false };
+        self.tunnels.open(cx.now, accepted, wire.stream(), addr);
+        count(&mut cx.stats.tunnels_relayed);
         true
     }
 
-    fn is_evictable(&self, now: Instant, link: &Link<T::Wire>) -> bool {
-        let has_messages = self.lanes.get(link.lane_key()).is_some_and(|lane| !lane.is_empty());
-        let is_busy = has_messages
-            || link.write == WriteState::Writing
-            || link.awaits_receipt()
-            || link.incomplete.awaits_grant();
-        link.state.is_established() && !is_busy && link.unused(now) >= EVICTABLE_AFTER
+    /// Handles the peer's greeting and the ack behind it, and opens the link unless it is outdated.
+    fn meet(&mut self, cx: &mut LinkContext<'_, T>, stream: StreamId, greeting: Greeting, next: u64) {
+        let Some(link) = self.links.get(&stream) else { return };
+        let (key @ (member, lane), epoch) = (link.key(), link.wire.epoch());
+        let Some(peer) = self.peers.get(member) else { return violated!("a lane has a peer") };
+        let own = peer.session.own();
+        match peer.session.judge(greeting.own, epoch, self.is_linked(member)) {
+            // A process that runs raises its epoch, and dials again.
+            _ if cx.node.listed(member).is_some_and(|listed| epoch < listed.epoch) => {
+                return self.abort(cx, stream);
+            }
+            Meeting::Outdated => return self.abort(cx, stream),
+            Meeting::Unordered => return self.renew(cx, member),
+            Meeting::Replaces => {
+                self.disconnect(cx, member, Some(stream));
+                self.end_session(cx, member, own);
+            }
+            Meeting::Continues => {}
+        }
+        // Before the ack, after which a dead link would expect nothing.
+        let is_stalled = self.is_stalled(cx, key);
+        let Some(peer) = self.peers.get_mut(member) else { return };
+        let was_doubtful = peer.is_doubtful();
+        peer.unlinked = None;
+        peer.session.meet(greeting.own, epoch);
+        if greeting.known == Some(own) {
+            let Ok(freed) = peer.session.lane(lane).0.on_ack(next) else {
+                count(&mut cx.stats.links_malformed);
+                return self.renew(cx, member);
+            };
+            self.peers.unacked -= freed;
+        }
+        self.establish(cx, stream, key, is_stalled);
+        self.schedule_lane(key);
+        self.resume(cx, member);
+        if was_doubtful {
+            self.grant_waiting(cx);
+        }
+        for lane in Lane::ALL {
+            self.review(cx, (member, lane));
+        }
     }
 
-    /// Starts to use a link that has become [`LinkState::Open`].
-    pub(super) fn establish(&mut self, cx: &mut LinkContext<'_, T>, stream: StreamId) {
-        let Some(link) = self.links.get_mut(&stream) else { return violated!("a stream in use has a link") };
-        link.times.grace = GRACE_MAX.min(2 * cx.now.since(link.times.opened));
-        link.times.opened = cx.now;
-        link.times.used = cx.now;
-        link.addr = cx.node.addr_of(link.wire.peer());
-        let key = link.lane_key();
-        let epoch = link.wire.epoch();
-        // Rule "no earlier epoch": the link may be the first sign of a restart.
-        self.break_older_epochs(cx, key.0, epoch);
+    fn establish(&mut self, cx: &mut LinkContext<'_, T>, stream: StreamId, key: LaneKey, is_stalled: bool) {
+        let is_accepted = matches!(stream, StreamId::Accepted(_));
+        let carrier = self.lanes.carrier(key).and_then(|it| Some((it, self.links.get(&it)?.is_direct())));
+        let Some(link) = self.links.get_mut(&stream) else { return };
+        link.state = LinkState::Open { has_greeted: !is_accepted };
+        link.pulse = Pulse::new(cx.now, cx.now.since(link.opened));
+        (link.opened, link.used, link.addr) = (cx.now, cx.now, cx.node.addr_of(key.0));
+        let (route, is_direct) = (link.route, link.is_direct());
         count(&mut cx.stats.links_opened);
-        self.deadlines.insert((cx.now + cx.config.link_idle, LinkDeadline::Idle(stream)));
-        // Rule "in order": a lane keeps its carrier. The new link may still have to announce itself.
-        let lane = self.lanes.get_or_insert(key);
-        lane.epoch = lane.epoch.max(Some(epoch));
-        let carrier = *lane.carrier.get_or_insert(stream);
-        let input = match stream {
-            StreamId::Dialed(_) => DialInput::Completed,
-            StreamId::Accepted(_) => DialInput::Accepted,
-        };
-        self.step_dial(cx, key, input);
-        if carrier == stream {
-            self.on_new_carrier(cx.now, key);
+        self.set_timer(cx.now + cx.config.link_idle, stream, Timer::Idle);
+        if let Some(peer) = self.peers.get_mut(key.0).filter(|_| !is_accepted) {
+            peer.relay = if let Route::Tunnel(relay) = route { relay } else { None };
         }
-        self.schedule_write(carrier);
+        if !is_accepted && !is_direct {
+            self.set_timer(cx.now + SHORTCUT_INTERVAL, stream, Timer::Shortcut);
+        }
+        // The peer dials only if it has no working link. If both have dialled, each keeps writing on the one that it has accepted.
+        if carrier.is_none_or(|(_, was_direct)| is_accepted || is_stalled || is_direct && !was_direct) {
+            self.carry(key, Some(stream));
+        }
         self.schedule_write(stream);
+        if is_stalled {
+            count(&mut cx.stats.links_replaced);
+        }
+        // A lane keeps one open link of each dialler, and no tunnel beside a direct one. A direct dial continues, because it would be better than a tunnel.
+        let is_replaced = |(other, link): &(StreamId, &Link<T::Wire>)| match link.state {
+            _ if *other == stream => false,
+            LinkState::Open { .. } => {
+                matches!(other, StreamId::Accepted(_)) == is_accepted
+                    || is_direct && !link.is_direct()
+                    || is_stalled && carrier.is_some_and(|(stalled, _)| stalled == *other)
+            }
+            LinkState::Requested => false,
+            _ => !link.is_direct(),
+        };
+        for other in self.links_of(key).filter(is_replaced).map(|(it, _)| it).collect::<Vec<_>>() {
+            self.abort(cx, other);
+        }
+    }
+
+    /// Lets another link, or none, write the packets of a lane.
+    pub(super) fn carry(&mut self, key: LaneKey, stream: Option<StreamId>) {
+        let Some(lane) = self.lanes.get_mut(key) else { return };
+        (lane.carrier, lane.need) = (stream, Need::Nothing);
+        if let Some(peer) = self.peers.get_mut(key.0) {
+            peer.session.lane(key.1).0.rewind();
+        }
+        self.schedule_lane(key);
     }
 }

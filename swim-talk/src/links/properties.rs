@@ -5,17 +5,17 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 use sim::Rng;
-use swim_codec::LinkMessages;
+use swim_codec::{LinkMessage, LinkMessages};
 use swim_core::{Instant, Keyring};
 
-use super::flow::{Framing, Queued};
-use super::lanes::{Lane, LaneKey, Lanes, QueueError};
+use super::lanes::{Lane, LaneKey, Lanes};
 use super::model::end::{body_of, member, start_frame};
-use super::reassembly::Incomplete;
-use super::receive::{Arrived, Buffers, FrameReader};
+use super::packet::Packet;
+use super::receive::{Buffers, Effects, FrameReader};
+use super::session::{Inbound, Outbound};
 use crate::config::TalkConfig;
 use crate::groups::Groups;
-use crate::header::{HEADER_MAX, Header, Ids, LinkId, Payload, SeqNo};
+use crate::header::{HEADER_MAX, Header, Ids, Payload, SeqNo};
 use crate::message::RunBuilder;
 use crate::seeded::for_each_seed;
 use crate::stats::TalkStats;
@@ -47,74 +47,77 @@ fn long_message(rng: &mut Rng, call: u32) -> Payload {
     Payload::new(like.header, body.into()).on_topic(like.topic)
 }
 
-/// The receiving end of a link.
+/// Both ends of one direction of a session.
+#[derive(Default)]
 struct Receiver {
-    framing: Framing,
-    incomplete: Incomplete,
-    in_memory: usize,
+    outbound: Outbound,
+    inbound: Inbound,
     messages: Vec<Bytes>,
 }
 
 impl Receiver {
-    fn new(rng: &mut Rng) -> Self {
-        let framing = if rng.chance(0.5) { Framing::Chunks } else { Framing::Fragments };
-        Self { framing, incomplete: Incomplete::default(), in_memory: 0, messages: Vec::new() }
+    /// Returns the next frame of a link: a repeated packet, or a new one of a drawn length.
+    fn write(&mut self, rng: &mut Rng, lanes: &mut Lanes) -> Vec<u8> {
+        if !self.outbound.has_unwritten() {
+            let mut packet = Packet::new(5_000 + rng.index(60_000));
+            lanes.fill(key(), &mut packet);
+            self.outbound.push(Instant::ZERO, packet);
+        }
+        let (mut keyring, mut buf) = (Keyring::plain(), Vec::new());
+        let mut frame = start_frame(&mut keyring, 65_200, &mut buf);
+        let (number, _, packet) = self.outbound.write(Instant::ZERO).unwrap();
+        assert!(frame.push_link(LinkMessage::Packet { number, age: 0 }));
+        let before = frame.remaining();
+        packet.write(&mut frame);
+        assert!(before - frame.remaining() <= packet.len(), "a packet knows its length");
+        frame.seal();
+        buf
     }
 
-    /// Reads one frame of a drawn length from the queue. Returns the messages that the sender counts as written.
-    fn receive(&mut self, rng: &mut Rng, lanes: &mut Lanes) -> VecDeque<Queued> {
-        let (mut keyring, mut buf, mut written) = (Keyring::plain(), Vec::new(), VecDeque::new());
-        let mut frame = start_frame(&mut keyring, 5_000 + rng.index(60_000), &mut buf);
-        lanes.fill(key(), self.framing, &mut frame, |queued| written.push_back(queued));
-        frame.seal();
-        let mut received = VecDeque::new();
+    /// Reads one frame, whose ack may arrive later.
+    fn receive(&mut self, rng: &mut Rng, lanes: &mut Lanes) {
+        let (mut frame, mut received) = (self.write(rng, lanes), VecDeque::new());
         let mut reader = FrameReader {
-            link: LinkId::default(),
             from: member(0),
             epoch: swim_core::Epoch::default(),
             is_proven: false,
             now: Instant::ZERO,
-            in_memory: &mut self.in_memory,
+            age: core::time::Duration::ZERO,
+            outbound: &mut Outbound::default(),
+            inbound: &mut self.inbound,
             buffers: &mut Buffers::default(),
             received: &mut received,
-            incomplete: &mut self.incomplete,
             config: &TalkConfig::default(),
             stats: &mut TalkStats::default(),
-            arrived: Arrived::default(),
+            effects: Effects::default(),
         };
-        assert!(reader.read(LinkMessages::new(body_of(&mut buf))), "a malformed frame");
-        // A replacement relies on that.
-        let count: u64 = written.iter().map(|queued| queued.count_and_len().0).sum();
-        assert_eq!(reader.arrived.messages, count, "both ends count alike");
+        assert!(reader.read(LinkMessages::new(body_of(&mut frame))).is_ok(), "a malformed frame");
         self.messages.extend(received.iter().map(|message| message.to_payload().encode()));
-        written
+        if rng.chance(0.5) {
+            assert!(self.outbound.on_ack(self.inbound.next()).is_ok());
+        }
     }
 
     fn receive_all(&mut self, rng: &mut Rng, lanes: &mut Lanes) {
         for _ in 0..10_000 {
-            if !lanes.get(key()).unwrap().queue.can_write(self.framing) {
+            if !lanes.get(key()).unwrap().queue.can_write() && !self.outbound.has_unwritten() {
                 break;
             }
             self.receive(rng, lanes);
         }
     }
 
-    /// Loses a frame with its link. The next link repeats its messages.
+    /// Loses a frame with its link. The next link repeats all packets without an ack.
     fn lose_frame(&mut self, rng: &mut Rng, lanes: &mut Lanes) {
-        let arrived = self.messages.len();
-        let lost = self.receive(rng, lanes);
-        self.messages.truncate(arrived);
-        self.incomplete = Incomplete::default();
-        self.in_memory = 0;
-        lanes.restart_partials(key());
-        lanes.requeue(key(), lost);
+        self.write(rng, lanes);
+        self.outbound.rewind();
     }
 }
 
 #[test]
 fn messages_of_any_length_arrive_whole_once_and_in_the_order_of_their_topic_unless_they_are_withdrawn() {
     for_each_seed(50, |rng| {
-        let (mut lanes, mut receiver) = (Lanes::default(), Receiver::new(rng));
+        let (mut lanes, mut receiver) = (Lanes::default(), Receiver::default());
         let mut expected: Vec<Payload> = Vec::new();
         lanes.get_or_insert(key());
         for call in 0..100 {
@@ -151,7 +154,7 @@ fn messages_of_any_length_arrive_whole_once_and_in_the_order_of_their_topic_unle
                     }
                 }
                 8 => receiver.lose_frame(rng, &mut lanes),
-                _ => drop(receiver.receive(rng, &mut lanes)),
+                _ => receiver.receive(rng, &mut lanes),
             }
         }
         receiver.receive_all(rng, &mut lanes);
@@ -161,7 +164,7 @@ fn messages_of_any_length_arrive_whole_once_and_in_the_order_of_their_topic_unle
                 expected.iter().filter(|it| it.topic == topic).map(Payload::encode).collect();
             assert!(receiver.messages.iter().filter(|it| sent.contains(it)).eq(&sent), "topic {topic}");
         }
-        assert_eq!((lanes.queued.total(), receiver.in_memory), (0, 0));
+        assert_eq!((lanes.queued.total(), receiver.inbound.incomplete.len()), (0, 0));
     });
 }
 
@@ -183,7 +186,7 @@ fn groups_of(inboxes: &[Vec<TopicId>]) -> Groups {
 /// Queues messages with drawn topics and lengths, alone and in runs, while frames are written and lost, and the peer sends
 /// its groups. Returns the messages as they were sent, and as they have arrived.
 fn publish(rng: &mut Rng, mut groups: impl FnMut(&mut Rng) -> Groups) -> (Vec<(TopicId, Bytes)>, Vec<Bytes>) {
-    let (mut lanes, mut receiver) = (Lanes::default(), Receiver::new(rng));
+    let (mut lanes, mut receiver) = (Lanes::default(), Receiver::default());
     let mut sent = Vec::new();
     lanes.get_or_insert(key());
     for count in 1..=80 {
@@ -197,7 +200,7 @@ fn publish(rng: &mut Rng, mut groups: impl FnMut(&mut Rng) -> Groups) -> (Vec<(T
             0..=3 => {
                 let payload =
                     tell(if rng.chance(0.4) { 50_000 + rng.index(250_000) } else { rng.index(6_000) });
-                if let Ok(lane) = lanes.push(Instant::ZERO, key(), payload.clone()) {
+                if let Some(lane) = lanes.push(Instant::ZERO, key(), payload.clone()) {
                     lane.queue.take_groups_request(Instant::ZERO);
                     sent.push((topic, payload.encode()));
                 }
@@ -211,11 +214,11 @@ fn publish(rng: &mut Rng, mut groups: impl FnMut(&mut Rng) -> Groups) -> (Vec<(T
             5 => lanes.on_groups(key(), groups(rng)),
             6 => drop(lanes.push(Instant::ZERO, key(), long_message(rng, count).on_topic(topic.raw()))),
             7 if rng.chance(0.3) => receiver.lose_frame(rng, &mut lanes),
-            _ => drop(receiver.receive(rng, &mut lanes)),
+            _ => receiver.receive(rng, &mut lanes),
         }
     }
     receiver.receive_all(rng, &mut lanes);
-    assert_eq!((lanes.queued.total(), receiver.in_memory), (0, 0));
+    assert_eq!((lanes.queued.total(), receiver.inbound.incomplete.len()), (0, 0));
     (sent, receiver.messages)
 }
 
@@ -262,7 +265,7 @@ fn a_topic_behind_a_long_message_has_room_for_as_many_bytes_again_up_to_half_of_
         lanes.has_long_messages = true;
         let (long, short) = ((2 << 20) + rng.index(58 << 20), 10_000 + rng.index(50_000));
         lanes.push(Instant::ZERO, key(), tell(1, long)).map(drop).unwrap();
-        while lanes.push(Instant::ZERO, key(), tell(2, short)).is_ok() {}
+        while lanes.push(Instant::ZERO, key(), tell(2, short)).is_some() {}
         let limit = (long + (4 << 20)).min(32 << 20);
         assert!(
             lanes.queued.total().abs_diff(limit) < 2 * short,
@@ -279,7 +282,7 @@ fn a_last_sequence_number_follows_its_messages_although_it_has_no_parents() {
         Payload::to_subscribers(topic, parents, SeqNo::default(), alloc::vec![7; len].into())
     };
     for_each_seed(10, |rng| {
-        let (mut lanes, mut receiver) = (Lanes::default(), Receiver::new(rng));
+        let (mut lanes, mut receiver) = (Lanes::default(), Receiver::default());
         let last =
             Payload::new(Header::LastSeqNo { topic: topic.raw(), number: SeqNo::default() }, Bytes::new());
         let all = [tell(topic.raw(), topic.parents(), 900_000), tell(other.raw(), &[], 1), last];
@@ -300,11 +303,11 @@ fn a_last_sequence_number_follows_its_messages_although_it_has_no_parents() {
 fn a_short_message_passes_the_backlogs_of_other_topics() {
     let zeros = Bytes::from(alloc::vec![0; 900_000]);
     for_each_seed(20, |rng| {
-        let (mut lanes, mut receiver) = (Lanes::default(), Receiver::new(rng));
+        let (mut lanes, mut receiver) = (Lanes::default(), Receiver::default());
         for topic in 1..=rng.number(1..=3) {
             let len = usize::try_from(rng.scaled(1_000..=900_000)).unwrap();
             let long = Payload::new(response(0), zeros.slice(..len)).on_topic(topic);
-            while lanes.push(Instant::ZERO, key(), long.clone()).is_ok() {}
+            while lanes.push(Instant::ZERO, key(), long.clone()).is_some() {}
         }
         for _ in 0..rng.below(20) {
             receiver.receive(rng, &mut lanes);
@@ -332,14 +335,16 @@ fn a_queue_accepts_exactly_the_messages_for_which_it_has_room_and_returns_them()
             let payload = Payload::new(response(call), zeros.slice(..len)).on_topic(rng.below(3));
             let has_room = lanes.has_room(keys[at], payload.topic, payload.size());
             match lanes.push(Instant::ZERO, keys[at], payload) {
-                Ok(_) if has_room => accepted[at].push(response(call)),
-                Err(QueueError::Full) if !has_room => {}
+                Some(_) if has_room => accepted[at].push(response(call)),
+                None if !has_room => {}
                 result => panic!("{len} bytes: room {has_room}, but {:?}", result.map(drop)),
             }
             assert!(lanes.queued.total() <= 65 << 20);
         }
         for (key, accepted) in keys.into_iter().zip(accepted) {
-            let returned: Vec<_> = lanes.take_all(key).iter().map(|payload| payload.header).collect();
+            let mut returned = lanes.take_all(key);
+            returned.sort_by_key(|queued| queued.ticket);
+            let returned: Vec<_> = returned.iter().map(|queued| queued.payload().unwrap().header).collect();
             assert_eq!(returned, accepted);
         }
         assert_eq!(lanes.queued.total(), 0);
@@ -351,7 +356,7 @@ fn messages_of_the_protocol_have_a_reserve_and_then_count_as_messages() {
     let zeros = Bytes::from(alloc::vec![0; 64 << 10]);
     let fill = |lanes: &mut Lanes, header| {
         let payload = Payload::new(header, zeros.slice(HEADER_MAX..));
-        (0..1_000).take_while(|_| lanes.push(Instant::ZERO, key(), payload.clone()).is_ok()).count() << 16
+        (0..1_000).take_while(|_| lanes.push(Instant::ZERO, key(), payload.clone()).is_some()).count() << 16
     };
     let mut lanes = Lanes::default();
     assert_eq!([response(0), Header::Groups].map(|header| fill(&mut lanes, header)), [4 << 20, 1 << 20]);
@@ -366,9 +371,9 @@ fn beyond_the_total_a_lane_accepts_128_kib_and_a_refusal_leaves_no_lane() {
     let zeros = Bytes::from(alloc::vec![0; 64 << 20]);
     let of_size = |size: usize| Payload::new(response(0), zeros.slice(HEADER_MAX..size));
     let mut lanes = Lanes::default();
-    assert!(lanes.push(Instant::ZERO, (member(0), Lane::Bulk), of_size(64 << 20)).is_ok());
-    assert!(lanes.push(Instant::ZERO, key(), of_size(129 << 10)).is_err());
+    assert!(lanes.push(Instant::ZERO, (member(0), Lane::Bulk), of_size(64 << 20)).is_some());
+    assert!(lanes.push(Instant::ZERO, key(), of_size(129 << 10)).is_none());
     assert!(lanes.get(key()).is_none());
-    let accepted = (0..1_000).take_while(|_| lanes.push(Instant::ZERO, key(), of_size(1 << 10)).is_ok());
+    let accepted = (0..1_000).take_while(|_| lanes.push(Instant::ZERO, key(), of_size(1 << 10)).is_some());
     assert_eq!(accepted.count(), 128);
 }

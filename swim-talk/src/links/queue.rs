@@ -20,15 +20,16 @@ use alloc::vec::Vec;
 use core::iter;
 use core::time::Duration;
 
-use swim_codec::FrameWriter;
+use swim_codec::CHUNK_OVERHEAD;
 use swim_core::Instant;
 
 use super::budget::{Budget, Usage};
-use super::flow::{Content, Flow, Framing, Queued, Starts, Stop, TURN};
+use super::flow::{Content, Flow, Queued, Starts, Stop, TURN};
 use super::in_flight::Ticket;
+use super::packet::{Packet, Record};
 use super::reassembly::INTERLEAVED_MAX;
 use crate::groups::Groups;
-use crate::header::{Cargo, Header, Path, Payload, decode_topics};
+use crate::header::{Header, Path, Payload, decode_topics};
 use crate::topic::TopicKey;
 
 /// Number of queued bytes up to which all topics keep their common order: about what a socket buffers anyway.
@@ -54,9 +55,8 @@ pub(super) struct Queue {
     /// Time of the last request for them.
     groups_requested: Option<Instant>,
     is_shared_first: bool,
-    last_id: u32,
-    /// Ids of partly sent messages that were removed, until the peer is told.
-    abandoned: Vec<u32>,
+    /// Grants, and abandons of partly sent messages. They precede all messages.
+    notices: Vec<Record>,
 }
 
 /// The messages of a flow.
@@ -65,7 +65,7 @@ pub(super) struct Queue {
 enum FlowKey {
     /// Messages of the program to one [group](Groups) of the peer, or to the topics whose group is unknown.
     Group(Option<u16>),
-    /// Messages of programs that travel through a relay or a forwarder. The groups of their readers are unknown.
+    /// Messages of programs that travel through a forwarder. The groups of their readers are unknown.
     Forwarded,
     /// The calls on a topic, or all broadcasts or key-values, once they have a large share of a backlog.
     Topic(TopicKey),
@@ -119,12 +119,9 @@ impl Queue {
         self.all().flat_map(Flow::messages)
     }
 
-    pub(super) fn has_partial(&self) -> bool {
-        self.all().any(|flow| flow.partial.is_some())
-    }
-
-    pub(super) fn awaits_grant(&self) -> bool {
-        self.all().any(|flow| flow.partial.is_some_and(|partial| partial.sent == partial.allowed))
+    /// Returns whether it has a message, a grant or an abandon.
+    pub(super) fn has_records(&self) -> bool {
+        !self.is_empty() || !self.notices.is_empty()
     }
 
     pub(super) fn has_request(&self, call: u32) -> bool {
@@ -132,22 +129,21 @@ impl Queue {
     }
 
     /// Returns whether [`fill`](Self::fill) would write anything to an empty frame.
-    pub(super) fn can_write(&self, framing: Framing) -> bool {
+    pub(super) fn can_write(&self) -> bool {
         if self.flows.is_empty() && self.shared.partial.is_none() {
-            return !self.shared.messages().is_empty() || !self.abandoned.is_empty();
+            return !self.shared.messages().is_empty() || !self.notices.is_empty();
         }
         let can_write = |flow: &Flow| match (flow.partial, flow.messages().front()) {
             (Some(partial), _) => partial.sent < partial.allowed,
-            (None, Some(first)) => first.count_and_len().1 <= TURN || self.starts_left(framing) > 0,
+            (None, Some(first)) => first.count_and_len().1 <= TURN || self.starts_left() > 0,
             (None, None) => false,
         };
-        self.all().any(can_write) || !self.abandoned.is_empty()
+        self.all().any(can_write) || !self.notices.is_empty()
     }
 
-    fn starts_left(&self, framing: Framing) -> usize {
-        let max = if framing == Framing::Chunks { INTERLEAVED_MAX } else { 1 };
+    fn starts_left(&self) -> usize {
         let others = self.flows.iter().filter(|(_, flow)| flow.partial.is_some()).count();
-        max.saturating_sub(others + usize::from(self.shared.partial.is_some()))
+        INTERLEAVED_MAX.saturating_sub(others + usize::from(self.shared.partial.is_some()))
     }
 
     fn all(&self) -> impl Iterator<Item = &Flow> {
@@ -214,15 +210,15 @@ impl Queue {
             started.extend(flow.take_partial(matches));
             flow.take_unsent(matches, &mut unsent);
         });
-        // A flow continues one message. That of fragments comes first, because it cannot be abandoned.
-        started.sort_by_key(|(queued, partial)| (partial.id.is_some(), queued.ticket));
+        // A flow continues one message.
+        started.sort_by_key(|(queued, _)| queued.ticket);
         for (queued, partial) in started {
             let flow = self.flow_of(&queued);
             if flow.partial.is_none() {
                 flow.partial = Some(partial);
                 flow.push_back(queued);
             } else {
-                self.abandoned.extend(partial.id);
+                self.notices.push(Record::Abandon(partial.id));
                 unsent.push(queued);
             }
         }
@@ -334,125 +330,101 @@ impl Queue {
         self.shared.push_ahead(Queued { content: Content::One(payload), ticket: Ticket::default(), budget });
     }
 
-    /// Queues messages again that were written. No message may be partly sent.
-    pub(super) fn requeue(&mut self, messages: VecDeque<Queued>) {
-        for queued in messages.into_iter().rev() {
-            match queued.path() {
-                Some(_) => self.shared.push_front(queued),
-                None => self.flow_of_topic(queued.topic()).push_front(queued),
-            }
-        }
-        if self.is_grouped() || self.shared.usage().total() > BACKLOG {
-            self.regroup();
-        }
-    }
-
     pub(super) fn remove_request(&mut self, call: u32) -> bool {
         let mut is_removed = false;
-        self.update_flows(|flow, abandoned| {
+        self.update_flows(|flow, notices| {
             if let Some(at) = flow.request_position(call) {
-                is_removed = flow.remove(at, abandoned).is_some();
+                is_removed = flow.remove(at, notices).is_some();
                 // The peer would keep its trace, and wait for the request.
                 let before = at.checked_sub(1).and_then(|before| flow.messages().get(before)?.payload());
                 if before
                     .is_some_and(|it| matches!(it.header, Header::Trace { call: other, .. } if other == call))
                 {
-                    flow.remove(at - 1, abandoned);
+                    flow.remove(at - 1, notices);
                 }
             }
         });
         is_removed
     }
 
-    /// Removes and returns the messages that match, unless the rest of one must be sent.
+    /// Removes and returns the messages that match.
     pub(super) fn take_where(&mut self, matches: impl Fn(&Payload) -> bool) -> Vec<Payload> {
         let is_match = |queued: &Queued| queued.payload().is_some_and(&matches);
         let mut taken = Vec::new();
-        self.update_flows(|flow, abandoned| {
-            if !flow.is_committed() && flow.messages().front().is_some_and(is_match) {
-                taken.extend(flow.remove(0, abandoned));
+        self.update_flows(|flow, notices| {
+            if flow.messages().front().is_some_and(is_match) {
+                taken.extend(flow.remove(0, notices));
             }
             flow.take_unsent(is_match, &mut taken);
         });
         taken.iter().filter_map(Queued::payload).cloned().collect()
     }
 
-    pub(super) fn drop_partials(&mut self) -> Vec<Cargo> {
-        let mut dropped = Vec::new();
-        self.update_flows(|flow, abandoned| {
-            if flow.partial.is_some() {
-                dropped.extend(flow.remove(0, abandoned).map(|queued| queued.cargo()));
-            }
-        });
-        dropped
+    /// Prepares for a new session, which has no part of any message.
+    pub(super) fn restart(&mut self) {
+        self.update_flows(|flow, _| flow.partial = None);
+        self.notices.clear();
     }
 
-    pub(super) fn restart_partials(&mut self) {
-        self.update_flows(|flow, _| flow.partial = None);
-        self.abandoned.clear();
+    /// Lets the peer send the rest of its long message. Drops the grants for those that it has abandoned, which bounds their number.
+    pub(super) fn grant(&mut self, id: u32, is_incomplete: impl Fn(u32) -> bool) {
+        self.notices.retain(
+            |notice| !matches!(*notice, Record::Grant(other) if other == id || !is_incomplete(other)),
+        );
+        self.notices.push(Record::Grant(id));
     }
 
     /// Allows the rest of a long message.
     pub(super) fn on_grant(&mut self, id: u32) {
         self.update_flows(|flow, _| {
-            if let Some(partial) = flow.partial.as_mut().filter(|partial| partial.id == Some(id)) {
+            if let Some(partial) = flow.partial.as_mut().filter(|partial| partial.id == id) {
                 partial.allowed = usize::MAX;
             }
         });
     }
 
-    fn update_flows(&mut self, mut update: impl FnMut(&mut Flow, &mut Vec<u32>)) {
-        update(&mut self.shared, &mut self.abandoned);
+    fn update_flows(&mut self, mut update: impl FnMut(&mut Flow, &mut Vec<Record>)) {
+        update(&mut self.shared, &mut self.notices);
         self.flows.retain_mut(|(_, flow)| {
-            update(flow, &mut self.abandoned);
+            update(flow, &mut self.notices);
             !flow.messages().is_empty()
         });
     }
 
-    /// Returns the messages one by one, in the order in which they were queued.
-    pub(super) fn into_payloads(self) -> Vec<Payload> {
+    pub(super) fn into_messages(self) -> Vec<Queued> {
         let mut all = Vec::from(self.shared.into_messages());
         all.extend(self.flows.into_iter().flat_map(|(_, flow)| flow.into_messages()));
-        all.sort_by_key(|queued| queued.ticket);
-        let mut payloads = Vec::new();
-        for queued in all {
-            queued.unpack(&mut payloads);
-        }
-        payloads
+        all
     }
 }
 
-/// Frames.
+/// Packets.
 impl Queue {
-    /// Moves as many messages into a frame as fit, and passes those that are complete to `written`.
-    pub(super) fn fill(
-        &mut self,
-        framing: Framing,
-        frame: &mut FrameWriter<'_>,
-        written: &mut impl FnMut(Queued),
-    ) {
+    /// Moves as many records into a packet as fit. `last_id` is that of the last message that was sent in chunks.
+    pub(super) fn fill(&mut self, last_id: &mut u32, packet: &mut Packet) {
         // First, so that the peer has room for the messages that take their place.
-        while let Some(id) = self.abandoned.pop() {
-            let _fits = frame.push_abandon(id);
+        if !self.notices.is_empty() {
+            let fitting = self.notices.len().min(packet.remaining() / CHUNK_OVERHEAD);
+            self.notices.drain(..fitting).for_each(|notice| packet.push(notice));
         }
-        let left = self.starts_left(framing);
-        let Self { shared, flows, last_id, is_shared_first, .. } = self;
-        let starts = &mut Starts { framing, left, last_id };
+        let left = self.starts_left();
+        let Self { shared, flows, is_shared_first, .. } = self;
+        let starts = &mut Starts { left, last_id };
         *is_shared_first = !*is_shared_first && !flows.is_empty();
-        let mut is_full = *is_shared_first && shared.fill(starts, frame, written) == Stop::FrameFull;
+        let mut is_full = *is_shared_first && shared.fill(starts, packet) == Stop::PacketFull;
         let mut blocked = 0;
         while !is_full
             && blocked < flows.len()
             && let Some((key, mut flow)) = flows.pop_front()
         {
-            let stop = flow.fill(starts, frame, written);
-            is_full = stop == Stop::FrameFull;
+            let stop = flow.fill(starts, packet);
+            is_full = stop == Stop::PacketFull;
             blocked = if stop == Stop::Blocked { blocked + 1 } else { 0 };
             if !flow.messages().is_empty() {
                 flows.push_back((key, flow));
             }
         }
-        while !is_full && shared.fill(starts, frame, written) == Stop::Yielded {}
+        while !is_full && shared.fill(starts, packet) == Stop::Yielded {}
         if self.shared.messages().is_empty() && !self.shares.is_empty() {
             self.shares.clear();
         }

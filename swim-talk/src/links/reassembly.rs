@@ -1,32 +1,31 @@
 //! Messages that arrive in parts, and the memory that they take until they are complete.
 //!
-//! A sender of chunks stops after the first MiB of a message until it has a *grant*. Grants are given in the order of the
-//! requests, as far as the limit of all links allows, so long messages wait for each other and none is dropped.
-//! A sender without chunks cannot wait: beyond the limit, its messages are discarded.
+//! A sender stops after the first MiB of a message until it has a *grant*. Grants are given in the order of the
+//! requests, as far as the limit of all sessions allows, so long messages wait for each other and none is dropped.
 
 use alloc::vec::Vec;
 
 use bytes::Bytes;
 use swim_core::Instant;
 
+use super::lanes::Lane;
 use super::transport::Transport;
 use super::{LinkContext, Links};
 use crate::config::TalkConfig;
 
 /// Number of bytes of a message that are sent without a grant: a value of 1 MiB with its header.
 pub(super) const UNGRANTED_MAX: usize = (1 << 20) + 4 * 1024;
-/// Maximum number of incomplete messages in chunks on one link.
+/// Maximum number of incomplete messages on one lane.
 pub(super) const INTERLEAVED_MAX: usize = 8;
-/// Maximum number of bytes of incomplete messages, over all links, unless four messages may be longer.
+/// Maximum number of bytes of incomplete messages, over all sessions, unless four messages may be longer.
 const INCOMPLETE_MAX: usize = 64 << 20;
 /// Maximum number of bytes of a message besides its body: the header, and the ids of receivers.
 const OVERHEAD_MAX: usize = 64 * 1024;
 
-/// The incomplete messages of one link.
+/// The incomplete messages of one lane.
 #[derive(Default)]
 #[cfg_attr(test, derive(Clone, Hash))]
 pub(super) struct Incomplete {
-    fragmented: Reassembly,
     chunked: Vec<Chunked>,
 }
 
@@ -44,8 +43,6 @@ struct Chunked {
 enum Grant {
     NotNeeded,
     WaitingSince(Instant),
-    /// It is written with the next frame.
-    Due,
     Sent,
 }
 
@@ -56,7 +53,7 @@ fn total_limit(config: &TalkConfig) -> usize {
 impl Incomplete {
     /// Returns the number of bytes in memory.
     pub(super) fn len(&self) -> usize {
-        self.fragmented.len() + self.chunked.iter().map(|message| message.reassembly.len()).sum::<usize>()
+        self.chunked.iter().map(|message| message.reassembly.len()).sum::<usize>()
     }
 
     /// Returns the number of messages that wait for a grant, or have one.
@@ -64,20 +61,8 @@ impl Incomplete {
         self.chunked.iter().filter(|message| message.grant != Grant::NotNeeded).count()
     }
 
-    pub(super) fn awaits_grant(&self) -> bool {
-        self.chunked.iter().any(|message| matches!(message.grant, Grant::WaitingSince(_)))
-    }
-
-    /// Adds a fragment that is followed by `left` more bytes. `in_memory` is the length of all incomplete messages.
-    pub(super) fn add_fragment(
-        &mut self,
-        config: &TalkConfig,
-        in_memory: usize,
-        bytes: &[u8],
-        left: u32,
-    ) -> Reassembled {
-        let room = total_limit(config).saturating_sub(in_memory);
-        self.fragmented.add(bytes, left, room.min(config.max_message + OVERHEAD_MAX))
+    pub(super) fn is_empty(&self) -> bool {
+        self.chunked.is_empty()
     }
 
     /// Adds a chunk that is followed by `left` more bytes.
@@ -115,41 +100,38 @@ impl Incomplete {
     pub(super) fn abandon(&mut self, id: u32) {
         self.chunked.retain(|message| message.id != id);
     }
-
-    /// Passes the ids of the grants that are due to `write`.
-    pub(super) fn take_grants(&mut self, mut write: impl FnMut(u32)) {
-        for message in self.chunked.iter_mut().filter(|message| message.grant == Grant::Due) {
-            message.grant = Grant::Sent;
-            write(message.id);
-        }
-    }
 }
 
 impl<T: Transport> Links<T> {
-    /// Grants the messages that have waited longest, as far as they fit.
-    pub(super) fn grant_waiting(&mut self, cx: &LinkContext<'_, T>) {
+    /// Grants the messages that have waited longest, as far as they fit. Processes that may have ended hold up none.
+    pub(super) fn grant_waiting(&mut self, cx: &mut LinkContext<'_, T>) {
         let mut reserved: usize = 0;
         let mut waiting = Vec::new();
-        for (&stream, link) in &self.links {
-            for (at, message) in link.incomplete.chunked.iter().enumerate() {
-                match message.grant {
-                    Grant::NotNeeded => {}
-                    Grant::WaitingSince(since) => waiting.push((since, stream, at)),
-                    Grant::Due | Grant::Sent => reserved = reserved.saturating_add(message.reserves),
+        for (member, peer) in self.peers.iter().filter(|(_, peer)| !peer.is_doubtful()) {
+            for lane in Lane::ALL {
+                for (at, message) in peer.session.inbound(lane).incomplete.chunked.iter().enumerate() {
+                    match message.grant {
+                        Grant::NotNeeded => {}
+                        Grant::WaitingSince(since) => waiting.push((since, (member, lane), at)),
+                        Grant::Sent => reserved = reserved.saturating_add(message.reserves),
+                    }
                 }
             }
         }
         waiting.sort_unstable();
-        for (_, stream, at) in waiting {
-            let Some(link) = self.links.get_mut(&stream) else { continue };
-            let message = &mut link.incomplete.chunked[at];
+        for (_, key, at) in waiting {
+            let Some(peer) = self.peers.get_mut(key.0) else { continue };
+            let chunked = &mut peer.session.lane(key.1).1.incomplete.chunked;
+            let Some(message) = chunked.get_mut(at) else { continue };
             reserved = reserved.saturating_add(message.reserves);
             if reserved > total_limit(cx.config).saturating_add(4 * OVERHEAD_MAX) {
                 return;
             }
-            message.grant = Grant::Due;
-            // With a probe, a link that loses the grant is replaced.
-            self.probe(stream);
+            message.grant = Grant::Sent;
+            let id = message.id;
+            self.lanes.get_or_insert(key).queue.grant(id, |id| chunked.iter().any(|it| it.id == id));
+            self.schedule_lane(key);
+            self.review(cx, key);
         }
     }
 }
@@ -164,7 +146,7 @@ enum Reassembly {
         bytes: Vec<u8>,
         left: u32,
     },
-    /// The message exceeds the limit, and its remaining fragments are discarded.
+    /// The message exceeds the limit, and its remaining chunks are discarded.
     Skipping {
         left: u32,
     },
@@ -174,9 +156,9 @@ enum Reassembly {
 pub(super) enum Reassembled {
     Incomplete,
     Complete(Bytes),
-    /// The message exceeds the limit. Returned once, for its first fragment.
+    /// The message exceeds the limit. Returned once, for its first chunk.
     TooLong,
-    /// The fragment does not continue the previous one.
+    /// The chunk does not continue the previous one.
     Invalid,
 }
 
@@ -186,13 +168,12 @@ impl Reassembly {
         if let Self::Joining { bytes, .. } = self { bytes.len() } else { 0 }
     }
 
-    /// Adds a fragment that is followed by `left` more bytes, to a message of at most `limit` bytes.
-    fn add(&mut self, fragment: &[u8], left: u32, limit: usize) -> Reassembled {
-        let continues =
-            |before: u32| before.checked_sub(left).is_some_and(|len| len as usize == fragment.len());
+    /// Adds a chunk that is followed by `left` more bytes, to a message of at most `limit` bytes.
+    fn add(&mut self, chunk: &[u8], left: u32, limit: usize) -> Reassembled {
+        let continues = |before: u32| before.checked_sub(left).is_some_and(|len| len as usize == chunk.len());
         let skip = if left > 0 { Self::Skipping { left } } else { Self::None };
         let mut bytes = match core::mem::take(self) {
-            Self::None if fragment.len().saturating_add(left as usize) > limit => {
+            Self::None if chunk.len().saturating_add(left as usize) > limit => {
                 *self = skip;
                 return Reassembled::TooLong;
             }
@@ -205,7 +186,7 @@ impl Reassembly {
             }
             Self::Joining { .. } | Self::Skipping { .. } => return Reassembled::Invalid,
         };
-        bytes.extend_from_slice(fragment);
+        bytes.extend_from_slice(chunk);
         if left == 0 {
             return Reassembled::Complete(bytes.into());
         }
@@ -219,7 +200,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn fragments_are_joined_or_rejected() {
+    fn chunks_are_joined_or_rejected() {
         let mut reassembly = Reassembly::default();
         assert_eq!(reassembly.add(b"ab", 3, 5), Reassembled::Incomplete);
         assert_eq!(reassembly.add(b"c", 2, 5), Reassembled::Incomplete);

@@ -3,15 +3,20 @@
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 use core::iter::Peekable;
+use core::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use swim_codec::{LinkMessage, LinkMessages, LinkOpen};
-use swim_core::{Epoch, Instant, MemberId};
+use swim_codec::{LinkMessage, LinkMessages};
+use swim_core::{Epoch, Instant, MemberId, StreamId};
 
+use super::link::{ACK_DELAY, Arrived, LinkState, PART_MIN, STALLED_AFTER};
 use super::reassembly::{Incomplete, Reassembled};
-use super::replacement::Resume;
+use super::send::ack_interval;
+use super::session::{Inbound, OutOfOrder, Outbound};
+use super::transport::{Transport, Wire};
+use super::{LinkContext, Links, Timer};
 use crate::config::TalkConfig;
-use crate::header::{LinkId, Prefix, Received};
+use crate::header::{Prefix, Received};
 use crate::message::RunBuilder;
 use crate::stats::{TalkStats, count};
 
@@ -44,110 +49,192 @@ impl Buffers {
     }
 }
 
-/// Reads the messages in the frames of one link.
+/// Why the input of a link is not read to its end.
+pub(super) enum Fault {
+    /// A frame is not authentic, or not the next one. The network may have damaged it, so only the link ends.
+    Link,
+    /// The peer has broken the protocol. It would repeat the packet on the next link, so the session ends.
+    Session,
+}
+
+impl From<OutOfOrder> for Fault {
+    fn from(_: OutOfOrder) -> Self {
+        Self::Session
+    }
+}
+
+impl<T: Transport> Links<T> {
+    /// Reads the input of a link.
+    pub(super) fn read(&mut self, cx: &mut LinkContext<'_, T>, stream: StreamId, mut bytes: &mut [u8]) {
+        loop {
+            match self.links.get(&stream).map(|link| link.state) {
+                Some(LinkState::Open { .. }) if !bytes.is_empty() => {
+                    return self.read_packets(cx, stream, bytes);
+                }
+                Some(state) if state.is_opening() && self.read_opening(cx, stream, &mut bytes) => {}
+                _ => return,
+            }
+        }
+    }
+
+    fn read_packets(&mut self, cx: &mut LinkContext<'_, T>, stream: StreamId, mut bytes: &mut [u8]) {
+        let Self { links, lanes, peers, received, buffers, .. } = self;
+        let Some(link) = links.get_mut(&stream) else { return };
+        let (key, len, now) = (link.key(), bytes.len(), cx.now);
+        let Some(peer) = peers.get_mut(key.0) else { return violated!("a lane has a peer") };
+        let (outbound, inbound) = peer.session.lane(key.1);
+        let carrier = lanes.carrier(key);
+        link.pulse.on_input(now, carrier == Some(stream) && outbound.in_flight() > 0);
+        let mut reader = FrameReader {
+            from: key.0,
+            epoch: link.wire.epoch(),
+            is_proven: link.wire.is_proven(),
+            now,
+            age: Duration::ZERO,
+            outbound,
+            inbound,
+            buffers,
+            received,
+            config: cx.config,
+            stats: cx.stats,
+            effects: Effects::default(),
+        };
+        let result = loop {
+            match cx.node.read_link(&mut link.wire, &mut bytes) {
+                Ok(Some(messages)) => match reader.read(messages) {
+                    Ok(()) => {}
+                    fault => break fault,
+                },
+                Ok(None) => break Ok(()),
+                Err(_) => break Err(Fault::Link),
+            }
+        };
+        let Effects { arrived, freed, grants, changes_grants } = reader.effects;
+        peers.unacked -= freed;
+        // Rule "nothing at rest": acks alone do not keep a link open.
+        if arrived.has_packet || arrived.frames == 0 {
+            (link.used, link.received) = (now, Some(now));
+        }
+        if let Some(lane) = lanes.get_mut(key).filter(|_| !grants.is_empty()) {
+            grants.iter().for_each(|&id| lane.queue.on_grant(id));
+        }
+        if let Some(carrier) = carrier.filter(|_| freed > 0 || !grants.is_empty()) {
+            self.schedule_write(carrier);
+        }
+        match result {
+            Ok(()) => self.owe_ack(now, stream, len, arrived),
+            Err(fault) => {
+                count(&mut cx.stats.links_malformed);
+                if let Fault::Link = fault { self.abort(cx, stream) } else { self.renew(cx, key.0) }
+            }
+        }
+        if changes_grants {
+            self.grant_waiting(cx);
+        }
+    }
+
+    /// Schedules the ack for an input of this length, in bytes.
+    fn owe_ack(&mut self, now: Instant, stream: StreamId, len: usize, arrived: Arrived) {
+        let shares_path = arrived.frames == 0 && len < PART_MIN && self.is_other_lane_busy(now, stream);
+        let Some(link) = self.links.get_mut(&stream) else { return };
+        if link.acks.on_input(len, ack_interval(link.route), arrived, shares_path) {
+            self.set_timer(now + ACK_DELAY, stream, Timer::Ack);
+        } else if link.acks.is_urgent() {
+            self.schedule_write(stream);
+        }
+    }
+
+    /// Returns whether the other link to the same member has just made progress.
+    fn is_other_lane_busy(&self, now: Instant, stream: StreamId) -> bool {
+        let Some(link) = self.links.get(&stream) else { return false };
+        let mut others = self.carriers(link.peer).filter(|other| other.lane != link.lane);
+        others.any(|other| now.since(other.pulse.progress()) < STALLED_AFTER)
+    }
+}
+
+/// Reads the frames of one link.
 pub(super) struct FrameReader<'a> {
     pub(super) from: MemberId,
     pub(super) epoch: Epoch,
-    pub(super) link: LinkId,
     /// Whether the frames are sealed for this pair of members.
     pub(super) is_proven: bool,
     pub(super) now: Instant,
-    pub(super) incomplete: &'a mut Incomplete,
+    /// Of the packet that is being read.
+    pub(super) age: Duration,
+    pub(super) outbound: &'a mut Outbound,
+    pub(super) inbound: &'a mut Inbound,
     pub(super) buffers: &'a mut Buffers,
     pub(super) received: &'a mut VecDeque<Received>,
-    /// Number of bytes of incomplete messages, over all links.
-    pub(super) in_memory: &'a mut usize,
     pub(super) config: &'a TalkConfig,
     pub(super) stats: &'a mut TalkStats,
-    pub(super) arrived: Arrived,
+    pub(super) effects: Effects,
 }
 
-/// Summary of the frames in one input of a link.
+/// What the frames in one input of a link cause, besides their messages.
 #[derive(Default)]
-pub(super) struct Arrived {
-    pub(super) frames: usize,
-    /// Number of complete messages.
-    pub(super) messages: u64,
-    pub(super) has_fragments: bool,
-    pub(super) open: Option<LinkOpen>,
-    /// Number of messages that the peer has received.
-    pub(super) receipt: Option<u64>,
-    pub(super) is_probe: bool,
-    pub(super) resume: Option<Resume>,
+pub(super) struct Effects {
+    arrived: Arrived,
+    /// Number of bytes that their acks have confirmed.
+    freed: usize,
     /// Ids of the messages whose rest may be sent.
-    pub(super) grants: Vec<u32>,
+    grants: Vec<u32>,
     /// Set if a message that needs a grant has begun or ended.
-    pub(super) changes_grants: bool,
-}
-
-impl Arrived {
-    /// Returns whether messages or fragments have arrived.
-    pub(super) fn has_data(&self) -> bool {
-        self.messages > 0 || self.has_fragments
-    }
+    changes_grants: bool,
 }
 
 impl FrameReader<'_> {
-    /// Returns `false` for a malformed message. The link must then be aborted.
-    pub(super) fn read(&mut self, messages: LinkMessages<'_>) -> bool {
-        self.arrived.frames += 1;
-        let mut messages = messages.peekable();
+    pub(super) fn read(&mut self, mut messages: LinkMessages<'_>) -> Result<(), Fault> {
+        self.effects.arrived.frames += 1;
         while let Some(message) = messages.next() {
-            match message {
-                Ok(LinkMessage::Payload(bytes)) => {
+            match message.map_err(|_| Fault::Session)? {
+                LinkMessage::Ack { next } => self.effects.freed += self.outbound.on_ack(next)?,
+                LinkMessage::Probe => self.effects.arrived.has_probe = true,
+                LinkMessage::Packet { number, age } => {
+                    // A duplicate gets an ack, too.
+                    self.effects.arrived.has_packet = true;
+                    self.age = Duration::from_millis(age.into());
+                    return if self.inbound.accept(number)? { self.read_records(messages) } else { Ok(()) };
+                }
+                _ => {}
+            }
+        }
+        Ok(())
+    }
+
+    fn read_records(&mut self, records: LinkMessages<'_>) -> Result<(), Fault> {
+        let mut records = records.peekable();
+        while let Some(record) = records.next() {
+            match record.map_err(|_| Fault::Session)? {
+                LinkMessage::Payload(bytes) => {
                     let mut received =
                         Received::decode(self.from, bytes, |from, to| self.buffers.copy(&bytes[from..to]));
                     if let Some(first) = &mut received {
-                        self.read_run(first, bytes, &mut messages);
+                        self.read_run(first, bytes, &mut records);
                     }
-                    self.arrived.messages += 1 + received.as_ref().map_or(0, |first| first.run.len() as u64);
                     self.push(received);
                 }
-                Ok(LinkMessage::Fragment { left, bytes }) => {
-                    let (config, in_memory) = (self.config, *self.in_memory);
-                    let added = self.update(|it| it.add_fragment(config, in_memory, bytes, left));
-                    if !self.on_part(added, bytes, left) {
-                        return false;
-                    }
-                }
-                Ok(LinkMessage::Chunk { id, left, bytes }) => {
+                LinkMessage::Chunk { id, left, bytes } => {
                     let (config, now) = (self.config, self.now);
                     let added = self.update(|it| it.add_chunk(config, now, id, bytes, left));
-                    if !self.on_part(added, bytes, left) {
-                        return false;
-                    }
+                    self.on_chunk(added, bytes)?;
                 }
-                Ok(LinkMessage::Abandon { id }) => self.update(|it| it.abandon(id)),
-                Ok(LinkMessage::Grant { id }) => self.arrived.grants.push(id),
-                // It may have a later version. That member also supports this one.
-                Ok(LinkMessage::Open(open)) => self.arrived.open = Some(open),
-                Ok(LinkMessage::Receipt { received, is_probe }) => {
-                    self.arrived.receipt = Some(received);
-                    self.arrived.is_probe |= is_probe;
-                }
-                Ok(LinkMessage::Resume { link, received }) => {
-                    self.arrived.resume = Some(Resume { link, received });
-                }
-                Ok(_) => {}
-                Err(_) => return false,
+                LinkMessage::Abandon { id } => self.update(|it| it.abandon(id)),
+                LinkMessage::Grant { id } => self.effects.grants.push(id),
+                _ => {}
             }
         }
-        true
+        Ok(())
     }
 
-    /// Changes the incomplete messages of the link, and updates what depends on them.
+    /// Changes the incomplete messages of the lane, and notes whether that concerns grants.
     fn update<T>(&mut self, change: impl FnOnce(&mut Incomplete) -> T) -> T {
-        let (len, long) = (self.incomplete.len(), self.incomplete.count_long());
-        let result = change(self.incomplete);
-        *self.in_memory = *self.in_memory + self.incomplete.len() - len;
-        self.arrived.has_fragments = true;
-        self.arrived.changes_grants |= self.incomplete.count_long() != long;
+        let long = self.inbound.incomplete.count_long();
+        let result = change(&mut self.inbound.incomplete);
+        self.effects.changes_grants |= self.inbound.incomplete.count_long() != long;
         result
     }
 
-    /// Handles the result of a fragment or a chunk. Returns `false` if it is invalid.
-    fn on_part(&mut self, added: Reassembled, bytes: &[u8], left: u32) -> bool {
-        self.arrived.messages += u64::from(left == 0);
+    fn on_chunk(&mut self, added: Reassembled, bytes: &[u8]) -> Result<(), Fault> {
         match added {
             Reassembled::Incomplete => {}
             Reassembled::Complete(message) => {
@@ -161,9 +248,9 @@ impl FrameReader<'_> {
                 let epoch = Some(self.epoch);
                 self.received.extend(start.map(|start| Received { is_too_long: true, epoch, ..start }));
             }
-            Reassembled::Invalid => return false,
+            Reassembled::Invalid => return Err(Fault::Session),
         }
-        true
+        Ok(())
     }
 
     /// Adds the messages that directly follow a published one to its run. `encoded` is that message.
@@ -190,8 +277,8 @@ impl FrameReader<'_> {
         count(&mut self.stats.messages_received);
         match received {
             Some(received) => {
-                let Self { is_proven, link, epoch, .. } = *self;
-                self.received.push_back(Received { is_proven, link, epoch: Some(epoch), ..received });
+                let Self { is_proven, age, epoch, .. } = *self;
+                self.received.push_back(Received { is_proven, age, epoch: Some(epoch), ..received });
             }
             None => count(&mut self.stats.headers_unknown),
         }

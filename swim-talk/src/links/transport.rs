@@ -7,11 +7,17 @@ use core::time::Duration;
 
 use swim_codec::{FrameWriter, LinkMessages};
 use swim_core::internal::{BrokenLink, NodeInternals};
-use swim_core::{Addr, Epoch, MemberId, Node, State, StreamId};
+use swim_core::{Addr, Epoch, Instant, Member, MemberId, Node, State, StreamId};
+
+use super::packet::PACKET_MAX;
+use crate::owners::mix;
+use crate::subscriptions::{can_talk, is_leaving};
+use crate::version::has_other_version;
 
 /// The node below the links. See the methods of [`Node`].
 pub(crate) trait Transport {
     type Wire: Wire;
+    const PACKET_MAX: usize;
 
     fn dial_link(&mut self, peer: MemberId) -> Option<(Self::Wire, Addr)>;
     fn link_frame<'a>(&'a mut self, wire: &mut Self::Wire, buf: &'a mut Vec<u8>) -> Option<FrameWriter<'a>>;
@@ -21,26 +27,47 @@ pub(crate) trait Transport {
         input: &mut &'b mut [u8],
     ) -> Result<Option<LinkMessages<'a>>, BrokenLink>;
     fn random(&mut self) -> u64;
+    /// Returns a number that no other process of this member gets.
+    fn draw_run(&mut self) -> u64;
     fn round_trip(&self, member: MemberId) -> Option<Duration>;
-    fn state_of(&self, member: MemberId) -> Option<State>;
-    fn epoch_of(&self, member: MemberId) -> Option<Epoch>;
+    fn listed(&self, member: MemberId) -> Option<Listed>;
+    /// Returns the other members that can relay.
+    fn relays(&self) -> Vec<MemberId>;
     fn addr_of(&self, member: MemberId) -> Option<Addr>;
     fn local_addr(&self) -> Addr;
+}
+
+/// A member in the node's table.
+#[derive(Clone, Copy)]
+pub(crate) struct Listed {
+    /// One with another version of messaging counts as left.
+    pub(super) state: State,
+    pub(super) since: Instant,
+    pub(super) epoch: Epoch,
+    pub(super) is_banned: bool,
+    pub(super) is_leaving: bool,
+    /// Whether it has announced messaging. That can arrive after its first request.
+    pub(super) talks: bool,
+}
+
+impl Listed {
+    pub(super) fn is_live(self) -> bool {
+        self.state <= State::Suspect
+    }
 }
 
 /// The framing of one link. See the methods of [`swim_core::internal::Link`].
 pub(crate) trait Wire {
     fn stream(&self) -> StreamId;
-    fn id(&self) -> u64;
     fn peer(&self) -> MemberId;
     fn epoch(&self) -> Epoch;
     fn is_proven(&self) -> bool;
     fn is_ready(&self) -> bool;
-    fn is_confirmed_by_peer(&self) -> bool;
 }
 
 impl Transport for Node {
     type Wire = swim_core::internal::Link;
+    const PACKET_MAX: usize = PACKET_MAX;
 
     fn dial_link(&mut self, peer: MemberId) -> Option<(Self::Wire, Addr)> {
         NodeInternals::dial_link(self, peer)
@@ -64,16 +91,32 @@ impl Transport for Node {
         NodeInternals::random(self)
     }
 
+    fn draw_run(&mut self) -> u64 {
+        // With the epoch, because a custom loop may pass the same seed at each start.
+        NodeInternals::random(self) ^ mix(self.local().epoch().get())
+    }
+
     fn round_trip(&self, member: MemberId) -> Option<Duration> {
         Self::round_trip(self, member)
     }
 
-    fn state_of(&self, member: MemberId) -> Option<State> {
-        self.member_by_id(member).map(|member| member.state())
+    fn listed(&self, id: MemberId) -> Option<Listed> {
+        let member = self.member_by_id(id)?;
+        Some(Listed {
+            state: if has_other_version(&member) { State::Left } else { member.state() },
+            since: member.since(),
+            epoch: member.epoch(),
+            is_banned: member.state() == State::Dead && self.is_banned(id),
+            is_leaving: is_leaving(&member),
+            talks: can_talk(&member),
+        })
     }
 
-    fn epoch_of(&self, member: MemberId) -> Option<Epoch> {
-        self.member_by_id(member).map(|member| member.epoch())
+    fn relays(&self) -> Vec<MemberId> {
+        let can_relay =
+            |member: &Member<'_>| member.state() == State::Alive && can_talk(member) && !is_leaving(member);
+        // The first one is this member.
+        self.members().skip(1).filter(can_relay).map(|member| member.name().id()).collect()
     }
 
     fn addr_of(&self, member: MemberId) -> Option<Addr> {
@@ -90,10 +133,6 @@ impl Wire for swim_core::internal::Link {
         Self::stream(self)
     }
 
-    fn id(&self) -> u64 {
-        Self::id(self)
-    }
-
     fn peer(&self) -> MemberId {
         Self::peer(self)
     }
@@ -108,9 +147,5 @@ impl Wire for swim_core::internal::Link {
 
     fn is_ready(&self) -> bool {
         Self::is_ready(self)
-    }
-
-    fn is_confirmed_by_peer(&self) -> bool {
-        Self::is_confirmed_by_peer(self)
     }
 }

@@ -461,8 +461,6 @@ impl Locks {
             let Some((claims, voters)) = step.request else { continue };
             let body = self.encode(&Message::Claims(claims));
             for index in voters {
-                // A relay would outlast a partition by up to a minute, and the lease would end if it failed meanwhile.
-                cx.dial_past_relay(self.voters[index].0, lane_for(body.len()));
                 send_encoded(cx, self.voters[index].0, body.clone());
             }
         }

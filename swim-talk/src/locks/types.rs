@@ -181,7 +181,7 @@ impl fmt::Display for VoterState {
             Self::Recovering => "has no saved counter and waits for the other voters",
             Self::Unwritable => "cannot write its lock file",
             Self::Mismatch => "has other voters or another lease",
-            Self::WithoutLocks => "is not set up as a voter or runs a release before 0.6",
+            Self::WithoutLocks => "is not set up as a voter, or has another version of messaging",
             Self::Silent => "does not respond",
             Self::Unasked => "is alive",
         })

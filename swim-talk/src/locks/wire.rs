@@ -87,7 +87,7 @@ pub(super) struct Verdicts {
 pub(super) enum Verdict {
     /// No other claim gets this voter's grant for a lease from the arrival of the request, unless this one is released.
     Granted,
-    /// The claim is queued, behind this holder if the voter knows one. A voter of 0.6 names the member that has its grant.
+    /// The claim is queued, behind this holder if the voter knows one.
     Wait(Option<Id>),
     /// The claim needs this new ticket.
     Take(u64),

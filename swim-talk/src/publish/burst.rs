@@ -30,7 +30,7 @@ pub(super) enum Burst {
     Open(OpenBurst),
 }
 
-/// A burst whose subscribers need no more than a copy on their link: no relay, forwarder or first number.
+/// A burst whose subscribers need no more than a copy on their link: no forwarder or first number.
 pub(super) struct OpenBurst {
     topic: TopicId,
     intent: Intent,

@@ -3,7 +3,7 @@
 //! ```text
 //!  publisher                               subscriber
 //!  │ Tell 1 ─────────────────────────────► │ delivers 1
-//!  │ Tell 2 ──╳  the link breaks           │
+//!  │ Tell 2 ──╳  the session ends          │
 //!  │ Tell 3 ─────────────────────────────► │ reports 1 missed, delivers 3
 //!  │ Tell 4 ──╳                            │
 //!  │ FirstSeqNo 1, LastSeqNo 4 ──────────► │ reports 1 missed
@@ -14,7 +14,7 @@
 //! overtaken. Two cases need more:
 //!
 //! * The first messages are lost. Where that is possible, a message says how many there were before it.
-//! * The last messages are lost, with a broken link, in a full queue, or by a member that should have forwarded them.
+//! * The last messages are lost, with a session, in a full queue, or by a member that should have forwarded them.
 //!   Readers that may be affected receive the last sequence numbers a few times, each time over another route.
 //!   So that those do not overtake the messages, the publisher first waits until the forwarders have them, and the reader
 //!   until its links are silent.
@@ -29,8 +29,8 @@ use swim_core::{Epoch, Instant, MemberId};
 
 use crate::context::{Context, Ready};
 use crate::dest::SendError;
-use crate::earlier::ids::TOLD;
-use crate::earlier::names;
+use crate::header::ids::TOLD;
+use crate::header::names;
 use crate::header::{Cargo, HEADER_MAX, Header, Intent, Payload, Prefix, SeqNo};
 use crate::links::{Lane, Ticket};
 use crate::message::RunBuilder;
@@ -132,7 +132,6 @@ impl Publisher {
         let parents = payload.ids.clone();
         cx.send(member, Lane::Bulk, self.with_start_seq_if_needed(cx, member, payload))?;
         self.record_sent(cx, series, number, parents, None);
-        self.on_queued(cx, member);
         Ok(())
     }
 
@@ -253,9 +252,8 @@ impl Publisher {
                 // The number is used up for this member, too, so it detects the gap when it reads again.
                 unsent.push(id);
             } else if is_direct || backpressure || self.is_returning(id) {
-                match cx.send(id, Lane::Bulk, self.with_start_seq_if_needed(cx, id, payload.clone())) {
-                    Ok(()) => self.on_queued(cx, id),
-                    Err(_) => unsent.push(id),
+                if cx.send(id, Lane::Bulk, self.with_start_seq_if_needed(cx, id, payload.clone())).is_err() {
+                    unsent.push(id);
                 }
             } else {
                 forwarded.push(id);
@@ -357,16 +355,12 @@ impl Publisher {
         // The first check avoids a search for each message.
         let is_unconfirmed =
             !self.unconfirmed.is_empty() && self.unconfirmed.contains_key(&Readers::One(member));
-        if is_unconfirmed || cx.relay_to(member, Lane::Bulk).is_some() {
-            self.with_start_seq(cx, member, payload)
-        } else {
-            payload
-        }
+        if is_unconfirmed { self.with_start_seq(cx, member, payload) } else { payload }
     }
 
     /// Returns a message that says how many of its series were sent to a member before it. Otherwise a member that has
     /// received none of them would count from this one, and not detect their loss.
-    pub(crate) fn with_start_seq(&self, cx: &Context, member: MemberId, payload: Payload) -> Payload {
+    fn with_start_seq(&self, cx: &Context, member: MemberId, payload: Payload) -> Payload {
         let Header::Tell { topic, number, .. } = payload.header else { return payload };
         let (to, number) = match payload.clone().into_received(member).unicast_seq_no() {
             Some(number) => (Some(member), number),

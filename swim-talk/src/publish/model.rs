@@ -129,10 +129,10 @@ enum Fate {
 #[derive(Clone, Copy, Debug)]
 enum Step {
     Send,
-    /// The next flight of a process arrives, on its own link or through a relay.
+    /// The next flight of a process arrives, on its own link or through a forwarder.
     Arrive {
         process: usize,
-        is_relayed: bool,
+        is_forwarded: bool,
     },
     /// The link of a process breaks, with everything in flight.
     Break(usize),
@@ -171,10 +171,6 @@ impl Peers for View {
     }
 
     fn last_progress_of(&self, _: MemberId, _: Ticket) -> Option<Instant> {
-        None
-    }
-
-    fn relay_chosen_at(&self, _: MemberId) -> Option<Instant> {
         None
     }
 }
@@ -231,7 +227,6 @@ impl World {
             window: WINDOW,
             serves: false,
             in_other_zone: false,
-            binds_late: false,
             shared_window: None,
         };
         let sender = &mut self.senders[process];
@@ -251,8 +246,8 @@ impl World {
         true
     }
 
-    fn arrive(&mut self, process: usize, is_relayed: bool) {
-        let link = if is_relayed { None } else { Some(epoch(process)) };
+    fn arrive(&mut self, process: usize, is_forwarded: bool) {
+        let link = if is_forwarded { None } else { Some(epoch(process)) };
         // The estimate needs a clock that agrees with the sender's.
         let today = || epoch(self.running()).get();
         let identified =
@@ -365,7 +360,7 @@ impl World {
     fn apply(&mut self, scenario: Scenario, step: Step) -> Result<bool, String> {
         match step {
             Step::Send => return Ok(self.send(scenario)),
-            Step::Arrive { process, is_relayed } => self.arrive(process, is_relayed),
+            Step::Arrive { process, is_forwarded } => self.arrive(process, is_forwarded),
             Step::Break(process) => self.break_link(process),
             Step::Read => return self.read(scenario),
             Step::ReadArrives => {
@@ -431,10 +426,10 @@ impl Model for Scenario {
             steps.push(Step::Send);
         }
         for (process, _) in world.senders.iter().enumerate().filter(|(_, sender)| !sender.link.is_empty()) {
-            steps.push(Step::Arrive { process, is_relayed: false });
+            steps.push(Step::Arrive { process, is_forwarded: false });
             // An estimate reaches back 48 days, so not across two of these restarts.
             if process != world.listed && process + 1 >= world.running() {
-                steps.push(Step::Arrive { process, is_relayed: true });
+                steps.push(Step::Arrive { process, is_forwarded: true });
             }
             if may_upset {
                 steps.push(Step::Break(process));

@@ -11,17 +11,17 @@ use super::{Publisher, RETRY, SentSeries, SeriesKey};
 use crate::context::Context;
 use crate::dest::SendError;
 use crate::header::{Header, Payload, SeqNo};
-use crate::links::{Lane, Ticket};
+use crate::links::Lane;
 use crate::topic::TopicKey;
 
 /// Maximum number of times that the last sequence numbers are sent.
 const REPEATS_MAX: u32 = 4;
-/// Delay before the last sequence numbers are sent to readers behind a relay or a forwarder, doubled before each repetition.
+/// Delay before the last sequence numbers are sent to readers behind a forwarder, doubled before each repetition.
 /// Long enough that in a continuing series, the next message comes first.
 pub(super) const REPEAT_DELAY: Duration = Duration::from_secs(1);
 /// Maximum time for which the last sequence numbers wait until the forwarders have the messages.
 const FORWARDERS_WAIT: Duration = Duration::from_secs(30);
-/// Maximum age of messages that may be lost with a link. Minutes, because a connection can seem open for that long in a
+/// Maximum age of messages that may be lost with a session. Minutes, because a connection can seem open for that long in a
 /// partition.
 const RECENT: Duration = Duration::from_secs(300);
 
@@ -40,60 +40,29 @@ pub(super) struct Unconfirmed {
     /// Time at which the last sequence numbers are sent.
     due: Instant,
     repeats: u32,
-    /// The last message that was queued when the numbers were last sent.
-    sent: Option<Ticket>,
 }
 
 impl Publisher {
     /// Schedules sending the last sequence numbers to readers.
     pub(super) fn mark_unconfirmed(&mut self, now: Instant, readers: Readers, delay: Duration) {
         let since = self.unconfirmed.get(&readers).map_or(now - RECENT, |unconfirmed| unconfirmed.since);
-        self.unconfirmed.insert(readers, Unconfirmed { since, due: now + delay, repeats: 0, sent: None });
+        self.unconfirmed.insert(readers, Unconfirmed { since, due: now + delay, repeats: 0 });
         self.schedule_retry(now + delay);
     }
 
-    /// Handles a message that was queued for a member: a relay may lose it.
-    pub(super) fn on_queued(&mut self, cx: &Context, member: MemberId) {
-        if cx.relay_to(member, Lane::Bulk).is_some() {
-            self.mark_unconfirmed(cx.now, Readers::One(member), REPEAT_DELAY);
-        }
-    }
-
-    /// Handles the failure of a link, which may have lost messages to the member, or to others that it relays to.
-    pub(crate) fn on_maybe_lost(&mut self, cx: &mut Context, member: MemberId) {
-        let readers = cx.reached_through(member);
-        for &reader in &readers {
-            self.windows.on_lost(reader);
-        }
-        self.confirm_series(cx, &readers);
-    }
-
-    /// Handles the failure of all dials of a lane, after its messages have taken a relay or were given up.
-    pub(crate) fn on_unreachable(&mut self, cx: &mut Context, member: MemberId, lane: Lane) {
-        // The window must still count messages that will be read. Each redial would otherwise admit another one.
-        if lane == Lane::Quick || cx.relay_to(member, lane).is_some() {
-            let readers = cx.reached_through(member);
-            self.confirm_series(cx, &readers);
-        } else {
-            self.on_maybe_lost(cx, member);
-        }
-    }
-
-    /// Lets readers learn the first and last sequence numbers of their recent series.
-    fn confirm_series(&mut self, cx: &mut Context, readers: &[MemberId]) {
-        for &reader in readers {
-            let series = self.series_since(reader, cx.now - RECENT);
-            // Ahead of queued messages, which the reader would otherwise take for the first ones.
-            for &series in &series {
-                if let Some(first) = self.first_seq_no(cx, reader, series) {
-                    cx.links.lanes.push_front((reader, Lane::Bulk), first);
-                }
+    /// Lets a reader learn the first and last sequence numbers of its recent series, after messages to it may have been lost.
+    pub(crate) fn on_maybe_lost(&mut self, cx: &mut Context, reader: MemberId) {
+        self.windows.on_lost(reader);
+        let series = self.series_since(reader, cx.now - RECENT);
+        // Ahead of queued messages, which the reader would otherwise take for the first ones.
+        for &series in &series {
+            if let Some(first) = self.first_seq_no(cx, reader, series) {
+                cx.links.lanes.push_front((reader, Lane::Bulk), first);
             }
-            // Not again if it is scheduled, because a link that breaks repeatedly would restart the repetitions
-            // forever.
-            if !series.is_empty() && !self.unconfirmed.contains_key(&Readers::One(reader)) {
-                self.mark_unconfirmed(cx.now, Readers::One(reader), RETRY);
-            }
+        }
+        // Not again if it is scheduled, because repeated failures would restart the repetitions forever.
+        if !series.is_empty() && !self.unconfirmed.contains_key(&Readers::One(reader)) {
+            self.mark_unconfirmed(cx.now, Readers::One(reader), RETRY);
         }
     }
 
@@ -123,10 +92,7 @@ impl Publisher {
                 }
                 continue;
             }
-            if unconfirmed.due <= cx.now
-                && (self.is_sending_to_forwarders(cx, readers)
-                    || is_sending_to_relay(cx, readers, unconfirmed))
-            {
+            if unconfirmed.due <= cx.now && self.is_sending_to_forwarders(cx, readers) {
                 unconfirmed.due = cx.now + REPEAT_DELAY;
             }
             if unconfirmed.due <= cx.now {
@@ -138,7 +104,6 @@ impl Publisher {
                     unconfirmed.due = cx.now + RETRY;
                 } else {
                     unconfirmed.repeats += 1;
-                    unconfirmed.sent = Some(cx.links.lanes.last_ticket);
                     unconfirmed.due = cx.now + REPEAT_DELAY * 2_u32.pow(unconfirmed.repeats);
                 }
                 if sent == Err(SendError::Unreachable) && unconfirmed.repeats == REPEATS_MAX {
@@ -169,10 +134,6 @@ impl Publisher {
         member: MemberId,
         unconfirmed: Unconfirmed,
     ) -> Result<usize, SendError> {
-        if unconfirmed.repeats > 0 {
-            // Another relay, or the member itself: the last route may have lost the numbers, too.
-            cx.relays.remove(&member);
-        }
         let series = self.series_since(member, unconfirmed.since);
         for &series in &series {
             if let Some(first) = self.first_seq_no(cx, member, series) {
@@ -244,11 +205,4 @@ impl Publisher {
         };
         Payload::new(header, Bytes::new())
     }
-}
-
-/// Returns whether the last numbers are still on their way to a relay. A repetition takes another one, and so do later messages,
-/// which would overtake those before the numbers.
-fn is_sending_to_relay(cx: &Context, readers: Readers, unconfirmed: Unconfirmed) -> bool {
-    let (Readers::One(member), Some(sent)) = (readers, unconfirmed.sent) else { return false };
-    cx.relay_to(member, Lane::Bulk).is_some_and(|relay| cx.links.last_progress_of(relay, sent).is_some())
 }

@@ -8,7 +8,7 @@
 //! would never wait.
 //!
 //! The windows of a subscriber belong to one process at each end. They all end when either has another epoch, when the subscriber
-//! is no longer live, or when a link breaks: what they count will then never be reported. The next message starts an empty one.
+//! is no longer live, or when their session ends: what they count will then never be reported. The next message starts an empty one.
 
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
@@ -26,8 +26,6 @@ use crate::topic::TopicKey;
 /// Time after which a subscriber that does not read is skipped. Includes the interval of its reports, because the last
 /// one may be that much older than the last message read.
 const SKIP_AFTER: Duration = Duration::from_secs(10).saturating_add(READ_INTERVAL);
-/// Time that a new relay adds: the dials to the subscriber fail, and then those of the subscriber for its reports.
-const RELAY_SEARCH: Duration = Duration::from_secs(20);
 /// Number of bytes that a message counts besides its body.
 const MESSAGE_OVERHEAD: u64 = 64;
 
@@ -40,8 +38,6 @@ pub(crate) trait Peers {
     fn last_ticket(&self) -> Ticket;
     /// Returns the time of the last sign that the messages up to a ticket get through; `None` if none is in flight.
     fn last_progress_of(&self, member: MemberId, last: Ticket) -> Option<Instant>;
-    /// Returns the time at which the relay to a member was chosen; `None` if it has none.
-    fn relay_chosen_at(&self, member: MemberId) -> Option<Instant>;
 }
 
 impl Peers for Context {
@@ -59,10 +55,6 @@ impl Peers for Context {
 
     fn last_progress_of(&self, member: MemberId, last: Ticket) -> Option<Instant> {
         self.links.last_progress_of(member, last)
-    }
-
-    fn relay_chosen_at(&self, member: MemberId) -> Option<Instant> {
-        self.relay_chosen_at(member)
     }
 }
 
@@ -125,8 +117,6 @@ enum Wait {
         progress: Instant,
         /// The last message that was queued before the wait.
         queued: Ticket,
-        /// Set once the wait was prolonged for a relay.
-        is_prolonged: bool,
     },
 }
 
@@ -146,20 +136,11 @@ impl Wait {
     /// Starts or continues to wait for a member.
     fn extend(&mut self, peers: &impl Peers, member: MemberId) {
         match self {
-            Self::No => {
-                *self =
-                    Self::Since { progress: peers.now(), queued: peers.last_ticket(), is_prolonged: false }
-            }
+            Self::No => *self = Self::Since { progress: peers.now(), queued: peers.last_ticket() },
             // It cannot read what is still on its way, however long that takes on a slow link.
-            Self::Since { progress, queued, is_prolonged } => {
+            Self::Since { progress, queued } => {
                 if let Some(last) = peers.last_progress_of(member, *queued) {
                     *progress = last.max(*progress);
-                }
-                // A relay that was chosen after the subscriber was skipped does not stall the sender again.
-                let is_new = |since| since + RELAY_SEARCH > *progress && since < *progress + SKIP_AFTER;
-                // Only once, because a sender keeps changing its relay while a subscriber is silent.
-                if !*is_prolonged && peers.relay_chosen_at(member).is_some_and(is_new) {
-                    (*progress, *is_prolonged) = (*progress + RELAY_SEARCH, true);
                 }
             }
         }
@@ -324,7 +305,7 @@ impl Windows {
         if has_read_more { opened } else { Opened::None }
     }
 
-    /// Opens the windows of a subscriber after a link broke: messages in flight are lost, and will not be read.
+    /// Opens the windows of a subscriber after its session has ended: messages in flight are lost, and will not be read.
     pub(crate) fn on_lost(&mut self, to: MemberId) {
         self.epochs.remove(&to);
         self.shared.retain(|&(member, _), _| member != to);

@@ -18,8 +18,8 @@ use crate::call_error::{CallError, CallErrorKind};
 use crate::context::{Compatibility, Context, Discard, Ready};
 use crate::deadline::earliest;
 use crate::dest::SendError;
-use crate::header::{Cargo, Header, LinkId, Payload, Received, STORE_TOPIC};
-use crate::links::{Lane, Survivors, lane_for};
+use crate::header::{Cargo, Header, Payload, Received, STORE_TOPIC};
+use crate::links::{Lane, lane_for};
 use crate::message::{Delivery, InboxId, Loss, Message, RequestId, TraceContext};
 use crate::parts::{SentParts, part_size};
 use crate::requests::{Attachment, Late, OpenRequest, Requests};
@@ -31,7 +31,8 @@ mod callers;
 /// Messages of `Busy` errors.
 const OVERLOADED: &str = "its queue is full";
 const LEAVING: &str = "it is leaving the cluster";
-const MISSED: &str = "the inbox or the sender's queue was full, a connection broke, or they were too long";
+const MISSED: &str =
+    "the inbox or the sender's queue was full, one of the two was declared dead, or they were too long";
 /// Maximum time for which a request is stored, whatever the caller specifies.
 const TIMEOUT_MAX: Duration = Duration::from_secs(3_600);
 /// Maximum number of traces whose requests have not been received.
@@ -130,7 +131,6 @@ impl Responder {
             from,
             is_proven,
             peer: from,
-            link: LinkId::default(),
             call: None,
             topic,
             schema,
@@ -414,6 +414,8 @@ impl Responder {
     ) {
         let Received { from, is_proven, peer, .. } = *received;
         let trace = self.traces.remove(&(peer, call));
+        // Its caller has given up while it waited for a link.
+        let Some(timeout) = timeout.checked_sub(received.age) else { return };
         let busy = |why| CallError::new(CallErrorKind::Busy, why);
         let inbox = cx.inboxes.serving(core::iter::once(topic).chain(received.parents()));
         if !cx.is_running() && (inbox.is_none() || inbox != cx.served_while_leaving) {
@@ -452,7 +454,6 @@ impl Responder {
             from,
             is_proven,
             peer,
-            link: received.link,
             call: Some(call),
             topic: TopicId::received(topic, received.parents()),
             schema,
@@ -505,14 +506,16 @@ impl Responder {
         true
     }
 
-    /// Cancels or detaches the requests that depend on a broken link: their caller no longer expects responses.
-    pub(crate) fn on_broken(&mut self, cx: &mut Context, member: MemberId, survivors: &Survivors) {
+    /// Cancels or detaches the requests of a member that is gone, or whose session has ended. Returns its numbers of them.
+    pub(crate) fn give_up(&mut self, cx: &mut Context, member: MemberId) -> Vec<u32> {
         self.remove_caller(cx, member);
+        let mut calls = Vec::new();
         for id in self.requests.of_member(member) {
             let Some(request) = self.requests.get_mut(id) else { continue };
-            if survivors.includes(request.link, !request.parts.is_empty()) {
+            if request.attachment == Attachment::Detached {
                 continue;
             }
+            calls.extend(request.call);
             let can_continue = !request.has_response && request.parts.has_credit();
             if request.attachment != Attachment::Attached && can_continue {
                 request.attachment = Attachment::Detached;
@@ -522,6 +525,7 @@ impl Responder {
                 self.cancel_request(cx, id);
             }
         }
+        calls
     }
 
     pub(crate) fn handle_timeout(&mut self, cx: &mut Context) {

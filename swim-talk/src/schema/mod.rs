@@ -93,8 +93,8 @@ impl Schema {
     }
 
     /// Returns whether the schema has all parts of the type and their names. A schema omits names with aliases, tuple elements
-    /// that follow a type from outside `std`, and details beyond 16 KiB. Since release 0.6, members check those parts in each
-    /// value instead.
+    /// that follow a type from outside `std`, and details beyond 16 KiB. Members check those parts in each value
+    /// instead.
     #[must_use]
     pub fn is_complete(&self) -> bool {
         self.is_complete

@@ -495,7 +495,7 @@ impl Copies {
             ended.sort_unstable();
         }
         for (position, (departure, owner)) in ended.into_iter().enumerate() {
-            // Releases before 0.5 keep a copy twice as long as the member.
+            // A holder that has learned of the departure later can still offer its copy.
             if position < excess || departure.age(members.now()) > 2 * members.tombstone() {
                 self.entries.remove(&owner);
             }

@@ -37,7 +37,6 @@
 //!
 //! * Rule 1 comes first, so a copy that has dropped a version does not take an older one.
 //! * Values that were passed on without their [`Provenance`] have no epoch, so only their owner's record can order them against another run.
-//! * Some [peers](crate::earlier) ignore the report of a start.
 
 use core::num::NonZeroU64;
 use core::time::Duration;
@@ -110,7 +109,7 @@ pub(super) struct Start {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Departure(i64);
 
-/// Information about the owner that accompanies an update or an offer. Releases before 0.5 send none.
+/// Information about the owner that accompanies an update or an offer.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(test, derive(PartialOrd, Ord))]
 pub(super) struct Provenance {

@@ -112,7 +112,7 @@ impl StoreWrite {
 pub struct StoreChange {
     /// Owner of the store.
     pub member: MemberId,
-    /// Name of the owner; `None` if this member has never known it, and has its values from a release before 0.5.
+    /// Name of the owner; `None` if this member has never known it, and has its values from a holder that took it for alive.
     pub name: Option<Name>,
     /// Whether `changes` are all values of the member, and replace everything known before: at first, after the member
     /// restarted, and for a reader that is far behind.

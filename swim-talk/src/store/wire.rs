@@ -20,9 +20,9 @@ pub(super) struct Request {
     pub(super) wants_others: bool,
 }
 
-/// Follows a request whose caller needs no values. Releases before 0.6 ignore it.
+/// Follows a request whose caller needs no values.
 const VERSIONS_ONLY: u8 = 1;
-/// Follows a part in response to such a request, if its sender is leaving. Releases before 0.10 ignore it.
+/// Follows a part in response to such a request, if its sender is leaving.
 const LEAVING: u8 = 1;
 
 impl Request {
@@ -110,7 +110,7 @@ struct EncodedChange<'a> {
 #[derive(Deserialize)]
 struct Blob<'a>(&'a [u8]);
 
-/// Follows a part. Releases before 0.5 neither read nor write it. Times are durations, because clocks may differ.
+/// Follows a part. Times are durations, because clocks may differ.
 #[derive(Default, Serialize, Deserialize)]
 struct Trailer<'a> {
     /// Name of a departed owner, which a new member does not know; otherwise empty.
@@ -153,10 +153,8 @@ impl Part {
 
     /// Returns `None` if the part is malformed or contradicts itself.
     pub(super) fn decode(now: Instant, body: &[u8]) -> Option<Self> {
-        let (EncodedPart { owner, run, from, to, is_last, changes }, rest) =
-            postcard::take_from_bytes(body).ok()?;
-        let trailer: Trailer<'_> =
-            if rest.is_empty() { Trailer::default() } else { postcard::from_bytes(rest).ok()? };
+        let ((EncodedPart { owner, run, from, to, is_last, changes }, trailer), _) =
+            postcard::take_from_bytes::<(_, Trailer<'_>)>(body).ok()?;
         if from > to || !changes.is_sorted_by(|a, b| a.key < b.key) {
             return None;
         }

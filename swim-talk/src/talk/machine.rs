@@ -4,6 +4,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use core::time::Duration;
 
+use bytes::Bytes;
 use swim_core::internal::AcceptedLink;
 use swim_core::internal::NodeInternals as _;
 use swim_core::{
@@ -15,11 +16,10 @@ use super::Talk;
 use super::overtaking::Route;
 use crate::call_error::CallErrorKind;
 use crate::context::Ready;
-use crate::earlier::barrier;
 use crate::groups::Groups;
 use crate::header::{Cargo, HOPS_MAX, Header, Id, LOCK_TOPIC, Payload, Received, SeqNo};
 use crate::inbox::{Audience, Source};
-use crate::links::{Lane, LinkEvent};
+use crate::links::{Lane, LinkEvent, Need};
 use crate::stats::count;
 use crate::store::Services;
 
@@ -47,11 +47,7 @@ impl Talk {
         // Other members had declared this one dead, so they have dropped their links to it.
         if self.heard_deaths != self.cx.node.heard_deaths() {
             self.heard_deaths = self.cx.node.heard_deaths();
-            // The links to their relays are replaced, too, and may have lost their messages.
-            let relayed = core::mem::take(&mut self.cx.relays).into_keys();
-            self.cx.links.events.extend(relayed.map(LinkEvent::MaybeLost));
-            let (links, mut cx) = self.cx.split_links();
-            links.replace_all(&mut cx);
+            self.cx.links.probe_all();
         }
         self.responder.send_unsent(&mut self.cx);
         self.follow_join();
@@ -130,43 +126,66 @@ impl Talk {
     }
 
     fn on_link_event(&mut self, event: LinkEvent) {
-        match &event {
-            LinkEvent::Undelivered(_, payload) if payload.cargo != Cargo::Control => self.on_rerouted(),
-            LinkEvent::Broken { member, .. } => self.apply_numbers_after_break(*member),
-            _ => {}
-        }
-        let Self { cx, publisher, calls, responder, broadcasts, .. } = self;
+        let Self { cx, calls, responder, losses, .. } = self;
         match event {
-            LinkEvent::Undelivered(member, payload) => match payload.request() {
-                Some(number) => calls.on_unsent(cx, number, member, &CallErrorKind::Unreachable.into()),
-                None => {
-                    // A relay may lose this message and deliver the next one.
-                    let payload = publisher.with_start_seq(cx, member, payload);
-                    cx.on_undelivered(member, &payload);
+            LinkEvent::Unsent(member, payload) => {
+                match payload.request() {
+                    Some(number) => calls.on_unsent(cx, number, member, &CallErrorKind::Unreachable.into()),
+                    None => cx.on_forwarder_unreached(member, &payload),
                 }
-            },
-            LinkEvent::MaybeLost(member) => {
-                cx.schemas.on_maybe_lost(member);
-                publisher.on_maybe_lost(cx, member);
-                broadcasts.start_sync(cx);
-            }
-            LinkEvent::Unreachable(member, lane) => {
-                cx.schemas.on_maybe_lost(member);
-                publisher.on_unreachable(cx, member, lane);
-                broadcasts.start_sync(cx);
-            }
-            LinkEvent::Broken { member, epoch, carried_parts } => {
-                cx.schemas.on_maybe_lost(member);
-                publisher.on_maybe_lost(cx, member);
-                broadcasts.start_sync(cx);
-                let survivors = cx.links.survivors(member, carried_parts);
-                responder.on_broken(cx, member, &survivors);
-                calls.on_broken(cx, member, epoch, &survivors);
-                // The last reports may be lost with the link, and the member would wait for them.
-                for topic in cx.inboxes.topics_read_from(member) {
-                    cx.report_read(member, topic);
+                if payload.cargo != Cargo::Control {
+                    self.on_rerouted();
                 }
             }
+            LinkEvent::Detached(member, lane) if calls.is_waiting_for(member, |other| other == lane) => {
+                cx.connect(member, lane, Need::Link);
+            }
+            LinkEvent::Restarted(member)
+                if responder.owes(member)
+                    || calls.is_forwarding_for(member)
+                    || calls.is_waiting_for(member, |_| true) =>
+            {
+                cx.connect(member, Lane::Quick, Need::Link);
+            }
+            LinkEvent::Detached(..) | LinkEvent::Restarted(_) => {}
+            LinkEvent::Undialable(member, lane) => cx.request_link(member, lane),
+            LinkEvent::Unreachable(member, lane) => calls.give_up(cx, member, Some(lane)),
+            LinkEvent::Gone(member) => {
+                for call in
+                    responder.give_up(cx, member).into_iter().chain(calls.cancel_forwarded(cx, member))
+                {
+                    let _sent =
+                        cx.send(member, Lane::Quick, Payload::new(Header::GivenUp { call }, Bytes::new()));
+                }
+                calls.give_up(cx, member, None);
+                calls.remove_member(member);
+                self.on_maybe_lost(member);
+            }
+            LinkEvent::Returned(member, in_flight) => {
+                losses.collect(cx);
+                losses.on_returned(member, in_flight);
+            }
+            LinkEvent::Ended(member, epoch) => {
+                cx.schemas.on_maybe_lost(member);
+                responder.give_up(cx, member);
+                calls.cancel_forwarded(cx, member);
+                calls.on_session_ended(cx, member, epoch);
+                if !cx.is_live(member) {
+                    calls.remove_member(member);
+                }
+                self.on_maybe_lost(member);
+            }
+        }
+    }
+
+    /// Repairs what depends on messages to or from a member.
+    fn on_maybe_lost(&mut self, member: MemberId) {
+        self.apply_numbers_after_break(member);
+        self.publisher.on_maybe_lost(&mut self.cx, member);
+        self.broadcasts.start_sync(&mut self.cx);
+        // The last reports may be lost, and the member would wait for them.
+        for topic in self.cx.inboxes.topics_read_from(member) {
+            self.cx.report_read(member, topic);
         }
     }
 
@@ -214,6 +233,8 @@ impl Talk {
             // Either a request to this member, or one that it has forwarded.
             Header::Cancel { call } if responder.on_cancel(cx, peer, call) => {}
             Header::Cancel { call } => calls.on_cancel(cx, peer, call),
+            Header::GivenUp { call } => calls.on_given_up(cx, peer, call),
+            Header::WantLink { lane } => cx.on_want_link(peer, lane),
             Header::Returned { call } => calls.on_returned(cx, &received, call),
             Header::Slots { topic, free, total } => calls.on_slots(cx, peer, topic, free, total),
             Header::Decline { topic } => responder.on_decline(cx, peer, topic),
@@ -227,10 +248,7 @@ impl Talk {
             Header::End { call, part, load } => {
                 calls.on_response(cx, &received, call, Some(part), Some(load));
             }
-            Header::Error { call } => match barrier::lane_of(call) {
-                Some(lane) => cx.links.on_barrier_rejected(peer, lane),
-                None => calls.on_error(cx, &received, call),
-            },
+            Header::Error { call } => calls.on_error(cx, &received, call),
             Header::Broadcast(header) => broadcasts.on_broadcast(cx, &received, header),
             Header::Fetch { origin, first, last } => broadcasts.on_fetch(cx, peer, origin, first, last),
             Header::Frontier { .. } => broadcasts.on_previous_run(cx, peer, &received.body),
@@ -242,7 +260,7 @@ impl Talk {
             Header::WantGroups => {
                 let groups = Payload::new(Header::Groups, cx.inboxes.encoded_groups());
                 // If it is lost, the peer keeps a common order.
-                let _sent = cx.push(peer, Lane::Bulk, groups);
+                let _sent = cx.send(peer, Lane::Bulk, groups);
             }
             Header::Groups => cx.links.on_groups(from, Groups::decode(&received.body)),
             Header::Forward { author, hops, .. } => self.on_forward(&received, author, hops),
@@ -271,8 +289,6 @@ impl Talk {
             | Header::FirstSeqNo { .. }
             | Header::LastSeqNo { .. }
             | Header::LastUnicastSeqNo { .. }
-            | Header::Read { .. }
-            | Header::SchemaMismatch { .. }
             | Header::Broadcast(_) => {
                 let local = self.cx.id;
                 let is_receiver = receivers.contains(&local);
@@ -307,7 +323,9 @@ impl Machine for Talk {
             {
                 continue;
             }
-            if !self.on_farewell(from, &payload) {
+            if let Ok((Header::WantLink { lane }, _)) = postcard::take_from_bytes(&payload) {
+                self.cx.on_want_link(from, lane);
+            } else if !self.on_farewell(from, &payload) {
                 self.broadcasts.on_payload(&mut self.cx, from, &payload);
             }
         }
@@ -317,9 +335,8 @@ impl Machine for Talk {
     fn handle_stream(&mut self, now: Instant, stream: StreamId, input: StreamInput<'_>) {
         self.begin(now);
         if self.cx.links.owns(stream) {
-            let is_awaited = |peer| self.responder.owes(peer) || self.calls.is_waiting_for(peer);
             let (links, mut cx) = self.cx.split_links();
-            links.handle_stream(&mut cx, stream, input, is_awaited);
+            links.handle_stream(&mut cx, stream, input);
         } else {
             self.cx.node.handle_stream(now, stream, input);
             while let Some(AcceptedLink { link, from, opening, mut rest, .. }) = self.cx.node.accept_link() {
@@ -343,7 +360,9 @@ impl Machine for Talk {
         self.begin(now);
         self.cx.node.handle_timeout(now);
         let (links, mut cx) = self.cx.split_links();
-        links.handle_timeout(&mut cx, |member| self.responder.owes(member));
+        links.handle_timeout(&mut cx, |member| {
+            self.responder.owes(member) || self.calls.is_waiting_for(member, |_| true)
+        });
         if self.next_keepalive.take_if(|at| *at <= self.cx.now).is_some() {
             let waits = |member| self.responder.owes(member) || self.calls.is_forwarding_for(member);
             self.cx.links.keep_alive(self.cx.now, KEEPALIVE / 2, waits);
@@ -355,6 +374,7 @@ impl Machine for Talk {
         self.cx.repeat_schema_requests();
         self.broadcasts.handle_timeout(&mut self.cx);
         self.apply_due_numbers();
+        self.other_versions.handle_timeout(&mut self.cx);
         if self.cx.ready.needs_pruning() {
             self.prune_ready();
         }

@@ -47,6 +47,7 @@ mod joining;
 mod locks;
 mod long;
 mod machine;
+mod other_versions;
 mod overtaking;
 mod per_member;
 
@@ -55,6 +56,7 @@ use self::joining::Early;
 use self::leave::Leaving;
 pub use self::notices::Notice;
 use self::notices::Notices;
+use self::other_versions::OtherVersions;
 use self::overtaking::HeldNumbers;
 
 /// Number of bytes after which [`Talk::take_deliveries`] takes no further message.
@@ -97,6 +99,7 @@ pub struct Talk {
     leaving: Option<Leaving>,
     held: HeldNumbers,
     notices: Notices,
+    other_versions: OtherVersions,
     /// Set while other members may wait for a response.
     next_keepalive: Option<Instant>,
     /// [`Node::version`] when the members were last processed.
@@ -121,7 +124,7 @@ budgets!(Talk {
         notices,
         next_keepalive
     ],
-    stays: [losses, own_broadcasts, leaving, members_version, heard_deaths]
+    stays: [losses, own_broadcasts, other_versions, leaving, members_version, heard_deaths]
 });
 
 /// # Closing and cancelling
@@ -450,6 +453,7 @@ impl Talk {
                 return Ok((publisher.send_to_many(cx, receivers, topic, name, &body), None));
             }
             Dest::One(member) if cx.can_talk(member) => Some(member),
+            Dest::One(member) if cx.has_other_version(member) => return Err(SendError::OtherVersion),
             Dest::One(_) => return Err(SendError::UnknownMember),
             Dest::Any | Dest::AnyWhere(_) => calls.choose_receiver(cx, to, topic),
             Dest::Owner(key) => cx.owner(topic, ShardKey::new(key.as_ref())),
@@ -692,6 +696,7 @@ impl Talk {
             leaving: None,
             held: HeldNumbers::default(),
             notices: Notices::default(),
+            other_versions: OtherVersions::default(),
             next_keepalive: None,
             members_version: 0,
             heard_deaths: 0,
@@ -755,11 +760,6 @@ impl Talk {
     #[must_use]
     pub fn stats(&self) -> &TalkStats {
         &self.cx.stats
-    }
-
-    /// Returns the members to which messages may currently take a relay. For the laws of the simulator.
-    pub(crate) fn relayed_members(&self) -> impl Iterator<Item = MemberId> {
-        self.cx.relayed_members()
     }
 
     /// Returns the numbers of calls that wait and of handlers that run.

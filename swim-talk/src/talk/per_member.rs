@@ -1,8 +1,8 @@
 //! State about other members, and when it ends.
 //!
 //! A name outlives its processes, so each entry either names its epoch, or is about the name on purpose. The parts learn of each
-//! change in [`Talk::on_members_changed`], and compare their entries with the node's table. A restart or a failure also breaks
-//! the member's links, which they learn from a [`LinkEvent`](crate::links::LinkEvent). The store compares its copies in its next
+//! change in [`Talk::on_members_changed`], and compare their entries with the node's table. A restart or a failure also ends or
+//! interrupts its session, which they learn from a [`LinkEvent`](crate::links::LinkEvent). The store compares its copies in its next
 //! turn.
 //!
 //! A test compares these tables with the fields of this crate and of the driver. A *return* is one in the same epoch.
@@ -11,22 +11,21 @@
 //!
 //! | state | restart | return | failure or leave | end of the tombstone |
 //! |---|---|---|---|---|
-//! | `Lanes::all` | links break, and replies are dropped | dialled again | dropped; a leaving member closes them | – |
-//! | `Context::relays` | void | kept for its minute | kept for its minute | void ¹ |
-//! | `Schemas::sent` | void | sent again | dropped with the links | void ¹ |
+//! | `Lanes::all` | replies are dropped; all else, too, if it had failed | dialled again | kept for ten minutes; a leave drops it | – |
+//! | `Peers::active`, `Peers::resting` | a new session | the session continues | kept for ten minutes; a leave ends it | dropped ¹ |
+//! | `Schemas::sent` | void | kept | dropped with the session | void ¹ |
 //! | `Windows::epochs`, `Windows::shared`, `TopicWindows::readers` | dropped | start again | dropped | – |
 //! | `SentSeries::firsts` | replaced | kept, so that it counts what it has missed | kept | dropped |
 //! | `Publisher::unconfirmed` | sent to the new process | sent | kept | dropped |
 //! | `Ledger::backlogs`, `InboxQueue::active` | kept until the program has read or answered | the same | the same | the same |
 //! | `LateReads::all` | no longer sent | kept | expires in 13 s | – |
 //! | `HeldNumbers::all` | applied before the next message | kept | applied | – |
-//! | `Requests::by_call`, `Requests::per_member`, `Responder::unsent`, `Index::forwarded` | end with their link | – | the same | – |
+//! | `Requests::by_call`, `Requests::per_member`, `Responder::unsent`, `Index::forwarded` | end with their session | – | the same | – |
 //! | `Responder::traces` | void: each process has other call numbers | kept | kept | void ¹ |
-//! | `Line::waiting`, `Line::offers` | end with the links | – | the same | – |
-//! | `Index::attempts`, `Index::streams` | `Lost`, or repeated | – | the same | – |
+//! | `Line::waiting`, `Line::offers` | end with the session | – | the same | – |
+//! | `Index::attempts` | `Lost`, or repeated | – | the same | – |
 //! | `Backlog::services`, `Backlog::deadlines` | sent to the new process | – | routed again | – |
 //! | `CrashLimit::asked` | counts as a crash | counts no longer | a seen exit counts | ends with its call |
-//! | `Cancellations::kept` | dropped | sent again | kept until the deadline | the same |
 //! | `Links::lost`, `Losses::by_member`, `Lost::by_member` | reported for 30 s, except responses to one that had left | kept until a flush | a leave drops it | dropped |
 //! | `Store::all`, `Store::undelivered`, `Store::announced`, `SyncState::fetched` | by epoch; expire in 10 min | the same | the same | – |
 //! | `Store::origins`, `Inboxes::unsubscribed` | by epoch, so that nothing is delivered or counted twice | kept | kept | kept ¹ |
@@ -46,6 +45,7 @@
 //! | `Losses::waiting`, `Losses::trailing`, `Losses::due`, `Watch::unread`, `Watch::turns` | the program has yet to read it | kept | kept |
 //! | `Inboxes::unreported` | it only hastens a report | kept | kept ¹ |
 //! | `Balance::handlers`, `CircuitBreaker::members` | a restart seldom changes how a worker performs, and the next calls correct it | dropped after a failure | kept ¹ |
+//! | `OtherVersions::members` | one warning is enough | dropped | – |
 //! | `Discards::totals` | the log counts by name | kept | kept ¹ |
 //! | `Offers::ignored` | the owner itself has the latest values | dropped | – |
 //! | `Locks::voters` | the voters are a setting | marked unreachable | kept |
@@ -61,29 +61,18 @@
 //! These end with one input: `Calls::offers`, `Copies::changes`, `Comparison::wanted`, `Comparison::ahead`, `Review::unconfirmed`,
 //! `Step::verdicts`, `Changed::runs`.
 
-use swim_core::{MemberId, State};
+use alloc::collections::BTreeSet;
+
+use swim_core::MemberId;
 
 use super::Talk;
-use super::flush::is_excused;
 
 impl Talk {
     /// Tells each part that a member has joined, restarted, returned, failed or left, was forgotten, or has changed a register.
     pub(super) fn on_members_changed(&mut self) {
-        for id in self.cx.links.members() {
-            let (is_gone, epoch) = (self.is_gone(id), self.cx.epoch_of(id));
-            let leaves = is_excused(&self.cx, id);
-            let (links, mut cx) = self.cx.split_links();
-            if is_gone {
-                links.remove_member(&mut cx, id);
-                self.calls.remove_member(id);
-            } else if let Some(epoch) = epoch {
-                links.set_peer_leaves(id, epoch, leaves);
-                links.break_older_epochs(&mut cx, id, epoch);
-                links.end_cooldown(&mut cx, id);
-            }
-        }
+        let callees: BTreeSet<MemberId> = self.calls.peers().collect();
         let (links, mut cx) = self.cx.split_links();
-        links.check_addresses(&mut cx);
+        links.on_members_changed(&mut cx, |member| self.responder.owes(member) || callees.contains(&member));
         self.calls.on_members_changed(&mut self.cx);
         self.publisher.on_members_changed(&self.cx);
         self.losses.on_members_changed(&self.cx);
@@ -97,19 +86,5 @@ impl Talk {
             locks.on_members_changed(&mut self.cx);
         }
         self.broadcasts.start_sync(&mut self.cx);
-    }
-
-    /// Returns whether the links to a member are to be dropped. One that has left still answers requests, and closes them itself.
-    fn is_gone(&self, id: MemberId) -> bool {
-        let linked = self.cx.links.epoch_of(id);
-        match self.cx.node.member_by_id(id) {
-            None => linked.is_none(),
-            Some(member) if member.state() != State::Dead => false,
-            // A link may show that the member has restarted before the node knows it.
-            Some(member) if linked > Some(member.epoch()) => false,
-            Some(_) if self.cx.node.is_banned(id) => true,
-            // Likewise that it still runs, as after a partition. If it does not refute its death, the link closes as an idle one.
-            Some(member) => !self.cx.links.has_opened_after(id, member.epoch(), member.since()),
-        }
     }
 }

@@ -15,9 +15,6 @@ use crate::responder::RawResponse;
 use crate::topic::{Format, Topic, TopicId};
 use crate::typed::{TypedCall, TypedInbox, TypedRequest, TypedService};
 
-const TOPICS_HIDDEN: &str = "this member has over 252 topics, and members of releases before 0.4 do not see the others; \
-    upgrade them, or use a name that ends in / for all topics below it";
-
 /// # Typed: messages
 ///
 /// Members compare the [schemas](crate::Schema) of their types, so a value is never decoded as another type.
@@ -126,14 +123,10 @@ impl Talk {
         topics: &[(TopicId, &str)],
         options: SubscribeOptions,
     ) -> Result<InboxId, RegisterError> {
-        let had_hidden = self.cx.stats.topics_hidden > 0;
         let ids: Vec<TopicId> = topics.iter().map(|&(id, _)| id).collect();
         let inbox = self.open(now, &ids, options)?;
         for (_, name) in topics {
             self.name_inbox(inbox, name);
-        }
-        if !had_hidden && self.cx.stats.topics_hidden > 0 {
-            self.cx.warn(TOPICS_HIDDEN.into());
         }
         Ok(inbox)
     }

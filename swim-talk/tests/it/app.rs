@@ -109,6 +109,26 @@ impl App {
         call
     }
 
+    /// Broadcasts while the send queue to a member is full, so that this member has the only copy.
+    pub(crate) fn broadcast_past(&mut self, now: Instant, member: MemberId, body: Bytes) {
+        let (full, mut calls) = (self.talk.stats().queues_full, Vec::new());
+        for len in [50_000, 1_000, 0] {
+            let (before, filler) = (self.talk.stats().queues_full, Bytes::from(vec![0; len]));
+            while self.talk.stats().queues_full == before {
+                // With a topic for each, none has a backlog that would leave room for others.
+                let topic = TopicId::from_raw(1_000 + calls.len() as u64);
+                calls.push(
+                    self.talk.ask(now, Dest::One(member), topic, filler.clone(), CallOptions::new()).unwrap(),
+                );
+            }
+        }
+        self.talk.broadcast(now, NEWS, body).unwrap();
+        assert_eq!(self.talk.stats().queues_full, full + 4);
+        for call in calls {
+            self.talk.cancel(now, call);
+        }
+    }
+
     /// Returns the only reply to a call.
     pub(crate) fn reply(&self, call: CallId) -> Option<&CallEvent> {
         let replies = &self.replies[&call];

@@ -1,6 +1,6 @@
 //! Broadcasts.
 
-use sim::{Cluster, Kernel, Link, Rng, Seed, StreamFaults};
+use sim::{Cluster, Kernel, Link, Rng, Seed};
 use swim_core::MemberId;
 use swim_talk::{Bytes, CallOptions, Delivery, Dest, Loss, SendError, Stamp, SubscribeOptions};
 
@@ -80,7 +80,8 @@ fn broadcasts_cross_a_healed_partition() {
     }
     cluster.network.repair();
     run_until_whole(&mut cluster, 7);
-    run(&mut cluster, ms(3_200)); // 16 gossip rounds
+    // The pause behind those that were queued before the verdict, and 16 gossip rounds.
+    run(&mut cluster, ms(2_500 + 3_200));
     for &node in &nodes[1..] {
         let bodies = cluster.app(node).bodies();
         for side in ["left", "right"] {
@@ -123,9 +124,7 @@ fn the_loss_of_a_first_broadcast_is_reported() {
     let (mut cluster, nodes, _) = cluster(57, 2);
     cluster.ask(nodes[0], Dest::One(id(1)), ECHO, "opens a link", CallOptions::default());
     run(&mut cluster, ms(100));
-    cluster.network.set_streams(StreamFaults { reset: 1.0, piece: 7, ..StreamFaults::default() });
-    broadcast(&mut cluster, nodes[0], "lost");
-    cluster.network.set_streams(StreamFaults::default());
+    cluster.with(nodes[0], |app, now| app.broadcast_past(now, id(1), "lost".into()));
     let sent = |cluster: &Cluster<App>| cluster.app(nodes[1]).talk.stats().messages_sent;
     let before = sent(&cluster);
     broadcast(&mut cluster, nodes[0], "news");
@@ -241,6 +240,8 @@ fn a_member_learns_how_many_broadcasts_it_has_missed() {
     broadcast(&mut cluster, nodes[1], "0");
     run(&mut cluster, ms(1_000));
     cluster.network.isolate(nodes[3]);
+    // Until it is declared dead, because earlier ones would stay queued.
+    run(&mut cluster, ms(20_000));
     // More than the others store.
     for number in 1..=300_u32 {
         broadcast(&mut cluster, nodes[1], number.to_string());

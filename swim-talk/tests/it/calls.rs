@@ -269,7 +269,7 @@ fn a_leaving_member_rejects_new_requests() {
 }
 
 #[test]
-fn a_request_that_a_leaving_member_refuses_the_second_time_may_have_run() {
+fn a_leaving_member_responds_although_its_link_is_reset() {
     let mut config = TalkConfig::default();
     config.leave_time = ms(4_000);
     let (mut cluster, nodes, _) = cluster_of(82, 3, config);
@@ -284,8 +284,5 @@ fn a_request_that_a_leaving_member_refuses_the_second_time_may_have_run() {
     cluster.network.set_streams(StreamFaults::default());
     run(&mut cluster, ms(10_000));
     let reply = cluster.app(nodes[0]).reply(job).expect("each call ends");
-    assert!(
-        matches!(reply, CallEvent::Error(Some(_), fault) if fault.kind() == CallErrorKind::Lost),
-        "{reply:?}"
-    );
+    assert!(matches!(reply, CallEvent::Answer { .. }), "{reply:?}");
 }

@@ -1,4 +1,4 @@
-//! A response in parts whose cancellation gets lost, because its caller declares the callee dead by mistake.
+//! A response in parts whose caller declares the callee dead by mistake.
 
 use sim::{Cluster, Link, NodeId, Rng, StreamFaults};
 use swim_core::State;
@@ -24,7 +24,6 @@ impl Pair {
             let part = RawResponse::Part("part".into());
             pair.cluster.with(pair.callee, |app, now| app.talk.answer(now, request, part).unwrap());
         }
-        // A younger link stays beside a new one, because both members may have dialled at once.
         run(&mut pair.cluster, ms(rng.number(10_000..=15_000)));
         // Neither a `Cancel` nor a reset gets through.
         pair.cluster.black_hole(pair.caller);
@@ -85,7 +84,7 @@ fn a_call_just_after_the_return_does_not_end_with_the_old_links() {
 }
 
 #[test]
-fn a_response_that_should_run_to_its_end_does_not_stall_when_its_caller_loses_the_other_link() {
+fn a_response_in_parts_continues_after_its_link_is_reset() {
     let (mut cluster, nodes, _) = cluster(1, 2);
     let [caller, callee] = [nodes[0], nodes[1]];
     // A long call opens the bulk link, and another one will break it.
@@ -101,15 +100,13 @@ fn a_response_that_should_run_to_its_end_does_not_stall_when_its_caller_loses_th
         |cluster: &Cluster<App>| cluster.machines().iter().any(|(_, app)| app.talk.stats().links_broken > 0);
     let until = pair.cluster.now() + ms(100);
     assert!(pair.cluster.run_until(until, has_broken).is_some());
-    pair.cluster.network.repair();
+    pair.cluster.network.set_streams(StreamFaults::default());
     run(&mut pair.cluster, ms(1_000));
-    assert!(matches!(pair.cluster.app(caller).reply(call), Some(CallEvent::Error(..))));
-    // If the callee has noticed the break before the cancellation, the handler runs until its credit is used up.
-    pair.cluster.with(callee, |app, now| {
-        let part = || RawResponse::Part(long().into());
-        while app.talk.has_room(request) && app.talk.answer(now, request, part()).is_ok() {}
-    });
-    assert!(!pair.is_open(request));
+    pair.cluster
+        .with(callee, |app, now| app.talk.answer(now, request, RawResponse::Last(long().into())).unwrap());
+    run(&mut pair.cluster, ms(1_000));
+    let reply = pair.cluster.app(caller).reply(call);
+    assert!(matches!(reply, Some(CallEvent::Answer { last: true, .. })), "{reply:?}");
 }
 
 #[test]

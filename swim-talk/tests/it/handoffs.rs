@@ -115,7 +115,7 @@ fn with_old_write(size: usize, restarted: &[usize]) -> Members {
     for &number in restarted {
         restart(&mut members, number, StoreWrite::new());
     }
-    run(&mut members.0, ms(300));
+    run(&mut members.0, ms(500));
     members
 }
 

@@ -33,9 +33,9 @@ fn plain(number: usize, epoch: u64, seed: [u8; 32], now: Instant) -> Node {
 /// Starts a node with the register of a member that exchanges messages.
 fn with_register(number: usize, epoch: u64, seed: [u8; 32], now: Instant) -> Node {
     let talk = with_messages(number, epoch, seed, now);
-    let register = talk.node().local().register("talk/0").expect("its topics").to_vec();
+    let register = talk.node().local().register("talk/50").expect("its topics").to_vec();
     let mut node = plain(number, epoch, seed, now);
-    node.set(now, "talk/0", &register).expect("room for it");
+    node.set(now, "talk/50", &register).expect("room for it");
     node.open_links(); // draws a random number, like `Talk` does
     node
 }

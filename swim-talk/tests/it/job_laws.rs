@@ -664,7 +664,7 @@ fn a_worker_behind_a_relay_is_not_limited_to_the_slots_of_a_broken_one() {
             queue.run(100);
         }
         queue.run(3_000);
-        assert!(queue.cluster.app(nodes[2]).talk.stats().messages_forwarded > 0);
+        assert!(queue.cluster.app(nodes[2]).talk.stats().tunnels_relayed > 0);
         let errors = (1..=200).filter_map(|call| queue.error(call));
         let expired = errors.filter(|error| error.kind() != CallErrorKind::Refused).count();
         assert_eq!(expired, 0, "seed {seed}");

@@ -170,14 +170,14 @@ fn messages_arrive_unchanged_if_the_stream_returns_few_bytes_at_a_time() {
 }
 
 #[test]
-fn a_broken_link_ends_its_calls_and_is_replaced() {
+fn a_crash_ends_the_calls_to_its_member_and_the_next_process_is_called() {
     let (mut cluster, nodes, _) = cluster(12, 2);
     cluster.with(nodes[1], |app, _| app.handling = ms(1_000));
     let ask = |app: &mut App, now| app.ask(now, Dest::Any, ECHO, format!("{now:?}"), CallOptions::default());
     let lost = cluster.with(nodes[0], ask).unwrap();
     run(&mut cluster, ms(100));
     let machine = cluster.crash(nodes[1]).unwrap();
-    run(&mut cluster, ms(100));
+    run(&mut cluster, ms(3_200));
     let reply = cluster.app(nodes[0]).reply(lost).cloned();
     assert!(
         matches!(&reply, Some(CallEvent::Error(_, fault)) if fault.kind() == swim_talk::CallErrorKind::Lost),
@@ -379,7 +379,7 @@ fn a_member_that_no_other_can_reach_is_unreachable() {
     assert_eq!(cluster.app(nodes[0]).talk.stats().links_opened, opened, "no further dials");
 }
 
-/// The failed dials during the outage say nothing about the time after it, and a relay can lose messages.
+/// The failed dials during the outage say nothing about the time after it.
 #[test]
 fn a_member_uses_no_relay_after_an_outage() {
     let (mut cluster, nodes, _) = cluster(73, 4);
@@ -391,7 +391,7 @@ fn a_member_uses_no_relay_after_an_outage() {
     cluster.network.rejoin(nodes[3]);
     run(&mut cluster, ms(20_000));
     let forwarded = |cluster: &Cluster<App>| -> u64 {
-        nodes.iter().map(|&node| cluster.app(node).talk.stats().messages_forwarded).sum()
+        nodes.iter().map(|&node| cluster.app(node).talk.stats().tunnels_relayed).sum()
     };
     let before = forwarded(&cluster);
     cluster.tell(nodes[3], Dest::One(id(1)), NEWS, "after".into()).unwrap();
@@ -501,16 +501,13 @@ fn messages_take_a_relay_after_their_link_has_stalled_and_no_other_can_be_opened
     cluster.tell(nodes[0], Dest::One(id(1)), NEWS, "before".into()).unwrap();
     run(&mut cluster, ms(2_000));
     cluster.network.add_rule(Firewall::datagrams_only(Paths::among(&nodes[..2])));
-    cluster.tell(nodes[0], Dest::One(id(1)), NEWS, "lost".into()).unwrap();
+    cluster.tell(nodes[0], Dest::One(id(1)), NEWS, "stalled".into()).unwrap();
     run(&mut cluster, ms(20_000));
     cluster.tell(nodes[0], Dest::One(id(1)), NEWS, "after".into()).unwrap();
     run(&mut cluster, ms(5_000));
     let reader = cluster.app(nodes[1]);
-    assert_eq!(reader.bodies(), ["before", "after"]);
-    assert!(matches!(
-        reader.delivered[1].1,
-        swim_talk::Delivery::Lost(swim_talk::Loss::Missed { count: 1, .. })
-    ));
+    assert_eq!(reader.bodies(), ["before", "stalled", "after"]);
+    assert_eq!(reader.delivered.len(), 3);
 }
 
 #[test]

@@ -240,10 +240,8 @@ fn simultaneous_first_messages_to_one_member_all_arrive() {
     }
 }
 
-/// No later message shows the gap.
 #[test]
-fn lost_first_messages_are_reported() {
-    let mut lost = 0;
+fn first_messages_arrive_although_connections_are_reset_while_they_open() {
     for seed in depth::cases(0..20) {
         let (mut cluster, nodes, _) = cluster(seed, 3);
         cluster.network.set_streams(StreamFaults { reset: 0.3, ..StreamFaults::default() });
@@ -256,13 +254,6 @@ fn lost_first_messages_are_reported() {
         cluster.network.set_streams(StreamFaults::default());
         run(&mut cluster, ms(60_000));
         let reader = cluster.app(nodes[1]);
-        let missed = reader.delivered.iter().map(|(_, delivery)| match delivery {
-            Delivery::Lost(Loss::Missed { count, .. }) => *count,
-            _ => 0,
-        });
-        let missed: u64 = missed.sum();
-        assert_eq!(reader.bodies().len() as u64 + missed, 10, "seed {seed}: {missed} are missed");
-        lost += missed;
+        assert_eq!((reader.bodies().len(), reader.delivered.len()), (10, 10), "seed {seed}");
     }
-    assert!(lost > 0 || depth::is_quick());
 }

@@ -85,7 +85,6 @@ fn without_identities_only_messages_to_itself_are_proven() {
     assert_eq!(proven(2), [("broadcast".into(), false), ("told".into(), false)].into());
 }
 
-/// A plain node behaves like a member of an earlier release.
 #[test]
 fn members_with_and_without_messages_form_one_cluster() {
     enum Either {

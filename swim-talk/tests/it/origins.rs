@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use sim::{Cluster, Link, NodeId, StreamFaults};
+use sim::{Cluster, Link, NodeId};
 use swim_core::{ClusterId, Config, Epoch, Instant, Local, Name, Node};
 use swim_talk::{Delivery, Loss, Stamp, SubscribeOptions, Talk, TalkConfig};
 
@@ -169,10 +169,8 @@ fn a_member_that_was_cut_off_reads_earlier_runs_before_that_of_a_busy_sender() {
 fn crash_after_a_gap(cluster: &mut Cluster<App>, tool: NodeId, reader: NodeId) {
     start_tool(cluster, tool, TODAY, 0);
     run(cluster, ms(5_000));
-    cluster.network.set_streams(StreamFaults { reset: 1.0, piece: 7, ..StreamFaults::default() });
-    broadcast(cluster, tool, 1);
-    run(cluster, ms(0));
-    cluster.network.set_streams(StreamFaults::default());
+    let member = cluster.app(reader).talk.node().local().name().id();
+    cluster.with(tool, |app, now| app.broadcast_past(now, member, "1".into()));
     let sent = |cluster: &Cluster<App>| cluster.app(reader).talk.stats().messages_sent;
     let before = sent(cluster);
     broadcast(cluster, tool, 2);

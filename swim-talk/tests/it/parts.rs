@@ -235,8 +235,7 @@ fn a_part_that_does_not_fit_the_queue_waits_until_a_frame_was_written() {
 }
 
 #[test]
-fn a_request_ends_at_its_handler_after_its_caller_has_lost_it_with_the_other_link() {
-    let lost = std::cell::Cell::new(0);
+fn a_request_stays_open_at_both_ends_while_links_are_reset() {
     for_each_seed(10, |seed, _| {
         let mut service = Service::new(cluster(seed, 2));
         let [caller, server] = service.nodes[..] else { unreachable!() };
@@ -251,21 +250,17 @@ fn a_request_ends_at_its_handler_after_its_caller_has_lost_it_with_the_other_lin
             calls.push(service.cluster.ask(caller, Dest::One(id(1)), ROWS, vec![number], options));
             service.cluster.tell(caller, Dest::One(id(1)), NEWS, "on the other link".into()).unwrap();
             run(&mut service.cluster, ms(5));
-            // A second break would end all requests.
-            if service.cluster.app(server).talk.stats().links_broken > 0 {
-                service.cluster.network.set_streams(StreamFaults::default());
-            }
-            while let Some(Delivery::Message(message)) =
-                service.cluster.with(server, |app, now| app.talk.next_delivery(now, inbox)).unwrap()
-            {
-                requests.push((usize::from(message.body()[0]), message.request().unwrap().id()));
-            }
         }
         run(&mut service.cluster, ms(10_000));
-        requests.retain(|&(number, _)| service.cluster.app(caller).reply(calls[number]).is_some());
-        lost.set(lost.get() + requests.len());
-        requests.retain(|&(_, request)| service.cluster.app(server).talk.is_open(request));
-        assert_eq!(requests, []);
+        while let Some(Delivery::Message(message)) =
+            service.cluster.with(server, |app, now| app.talk.next_delivery(now, inbox)).unwrap()
+        {
+            requests.push((usize::from(message.body()[0]), message.request().unwrap().id()));
+        }
+        assert!(service.cluster.app(server).talk.stats().links_broken > 0);
+        assert!(requests.iter().map(|&(number, _)| number).eq(0..16), "as many as it handles at a time");
+        assert_eq!(service.cluster.app(server).talk.load().requests_waiting, 200 - 16);
+        assert!(requests.iter().all(|&(_, request)| service.cluster.app(server).talk.is_open(request)));
+        assert!(calls.iter().all(|&call| service.cluster.app(caller).reply(call).is_none()));
     });
-    assert!(lost.get() > 0, "no call was lost");
 }

@@ -81,8 +81,7 @@ fn later_registers_are_used_only_beyond_252_topics() {
     cluster.with(nodes[0], |app, now| {
         for count in 1..=504_u64 {
             app.talk.open(now, &[TopicId::from_raw(count)], SubscribeOptions::new()).unwrap();
-            assert_eq!(app.talk.node().local().register("talk/4").is_some(), count > 252, "{count}");
-            assert_eq!(app.talk.stats().topics_hidden, count.saturating_sub(252));
+            assert_eq!(app.talk.node().local().register("talk/54").is_some(), count > 252, "{count}");
         }
     });
 }

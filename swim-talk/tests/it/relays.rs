@@ -1,18 +1,13 @@
 //! Messages that travel through a relay or a forwarder, because two members cannot connect or there are many receivers.
 
-use sim::fault::{Firewall, Paths};
 use sim::{Cluster, Link, NodeId};
 use swim_talk::{Bytes, CallOptions, Delivery, Dest, Loss, SendError, SubscribeOptions, TopicId, WhenFull};
 
 use crate::app::{App, Apps as _, ECHO, cluster, forwarding, id, member, ms, run};
-use crate::lifetime::{flush, leave};
+use crate::lifetime::flush;
+use crate::sessions::block;
 
 const TOPIC: TopicId = TopicId::new("test/relays", "raw");
-
-/// Blocks the connections between two groups. Datagrams pass, so no member is suspected.
-fn block(cluster: &mut Cluster<App>, some: &[NodeId], others: &[NodeId]) {
-    cluster.network.add_rule(Firewall::datagrams_only(Paths::between(&[some.to_vec(), others.to_vec()])));
-}
 
 fn subscribe(cluster: &mut Cluster<App>, nodes: &[NodeId], when_full: WhenFull) {
     for &node in nodes {
@@ -30,7 +25,6 @@ fn account(app: &App) -> (usize, u64) {
     (app.messages().count(), missed.sum())
 }
 
-/// The dial for the call fails first, while the first messages still wait for theirs.
 #[test]
 fn a_call_that_finds_a_relay_lets_no_message_overtake_the_queued_ones() {
     let (mut cluster, nodes, _) = cluster(1, 3);
@@ -46,7 +40,6 @@ fn a_call_that_finds_a_relay_lets_no_message_overtake_the_queued_ones() {
     assert_eq!(account(cluster.app(nodes[1])), (50, 0));
 }
 
-/// The relay still dials the receiver when the first sequence number and the message arrive.
 #[test]
 fn a_message_that_fills_a_send_queue_crosses_a_relay() {
     for len in [(4 << 20) - 250, (4 << 20) - 150, 5_000_000] {
@@ -62,44 +55,8 @@ fn a_message_that_fills_a_send_queue_crosses_a_relay() {
     }
 }
 
-/// Over two relays, later messages would overtake earlier ones.
 #[test]
-fn messages_and_calls_keep_the_relay_that_either_has_found() {
-    for (calls_first, seed) in [(true, 1), (false, 2)] {
-        let (mut cluster, nodes, _) = cluster(seed, 4);
-        block(&mut cluster, &nodes[..1], &nodes[1..2]);
-        for is_call in [calls_first, !calls_first] {
-            if is_call {
-                cluster.ask(nodes[0], Dest::One(id(1)), ECHO, "call", CallOptions::new());
-            } else {
-                cluster.tell(nodes[0], Dest::One(id(1)), TOPIC, Bytes::new()).unwrap();
-            }
-            run(&mut cluster, ms(1_000));
-        }
-        run(&mut cluster, ms(4_000));
-        let forwarded = [2, 3].map(|relay| cluster.app(nodes[relay]).talk.stats().messages_forwarded);
-        assert!(matches!(forwarded, [0, (2..)] | [(2..), 0]), "{forwarded:?}");
-    }
-}
-
-/// A relay that still dials looks like one behind which a handler is slow, and the other one may be out of reach.
-#[test]
-fn a_message_keeps_the_relay_of_a_call_that_has_no_response_yet() {
-    let (mut cluster, nodes, _) = cluster(1, 4);
-    subscribe(&mut cluster, &nodes[1..2], WhenFull::DropOldest);
-    // The sender prefers a relay with a link.
-    cluster.tell(nodes[0], Dest::One(id(2)), ECHO, Bytes::new()).unwrap();
-    block(&mut cluster, &nodes[..1], &[nodes[1], nodes[3]]);
-    cluster.network.set_link(nodes[2], nodes[1], Link { latency: ms(400)..=ms(400), loss: 0.0 });
-    cluster.ask(nodes[0], Dest::One(id(1)), ECHO, "call", CallOptions::new());
-    run(&mut cluster, ms(700));
-    cluster.tell(nodes[0], Dest::All, TOPIC, Bytes::new()).unwrap();
-    run(&mut cluster, ms(5_500));
-    assert_eq!(account(cluster.app(nodes[1])), (1, 0));
-}
-
-#[test]
-fn the_only_relay_is_chosen_again_after_it_has_expired() {
+fn the_only_relay_is_found_again_after_its_tunnel_has_closed() {
     let (mut cluster, nodes, _) = cluster(1, 3);
     subscribe(&mut cluster, &nodes[1..2], WhenFull::DropOldest);
     block(&mut cluster, &nodes[..1], &nodes[1..2]);
@@ -110,7 +67,6 @@ fn the_only_relay_is_chosen_again_after_it_has_expired() {
     assert_eq!(account(cluster.app(nodes[1])), (1, 0));
 }
 
-/// The publisher dials the subscriber again and again, for its broadcasts and to end the relay.
 #[test]
 fn a_failed_dial_does_not_open_the_window_of_a_subscriber_behind_a_relay() {
     let (mut cluster, nodes, _) = cluster(1, 3);
@@ -132,14 +88,14 @@ fn a_failed_dial_does_not_open_the_window_of_a_subscriber_behind_a_relay() {
 }
 
 #[test]
-fn a_subscriber_behind_a_relay_that_reads_nothing_is_skipped_after_about_30_s() {
+fn a_subscriber_behind_a_relay_that_reads_nothing_is_skipped_after_about_10_s() {
     let (mut cluster, nodes, _) = cluster(1, 3);
     subscribe(&mut cluster, &nodes[1..2], WhenFull::Wait);
     block(&mut cluster, &nodes[..1], &nodes[1..2]);
     cluster.with(nodes[1], |app, _| app.reads = false);
     while cluster.tell(nodes[0], Dest::All, TOPIC, vec![0; 100_000].into()).is_ok() {}
-    run(&mut cluster, ms(31_000));
-    for second in 31..150 {
+    run(&mut cluster, ms(13_000));
+    for second in 13..150 {
         let sent = cluster.tell(nodes[0], Dest::All, TOPIC, vec![0; 100_000].into());
         assert_ne!(sent, Err(SendError::Full), "after {second} s");
         run(&mut cluster, ms(1_000));
@@ -147,41 +103,9 @@ fn a_subscriber_behind_a_relay_that_reads_nothing_is_skipped_after_about_30_s() 
 }
 
 #[test]
-fn a_publisher_without_a_relay_does_not_wait_for_messages_that_it_has_given_up() {
-    let (mut cluster, nodes, _) = cluster(1, 2);
-    subscribe(&mut cluster, &nodes[1..], WhenFull::Wait);
-    block(&mut cluster, &nodes[..1], &nodes[1..]);
-    while cluster.tell(nodes[0], Dest::All, TOPIC, vec![0; 100_000].into()).is_ok() {}
-    run(&mut cluster, ms(5_000));
-    assert_eq!(cluster.tell(nodes[0], Dest::All, TOPIC, vec![0; 100_000].into()), Ok(1));
-}
-
-/// The first report of what was read waits for the dials. Those that follow their failure at once are not queued.
-#[test]
-fn a_subscriber_counts_the_reports_that_it_cannot_send() {
-    let (mut cluster, nodes, _) = cluster(1, 2);
-    subscribe(&mut cluster, &nodes[1..], WhenFull::Wait);
-    cluster.with(nodes[1], |app, _| app.reads = false);
-    while cluster.tell(nodes[0], Dest::All, TOPIC, vec![0; 10_000].into()).is_ok() {}
-    // Until the links are closed as idle.
-    run(&mut cluster, ms(65_000));
-    block(&mut cluster, &nodes[..1], &nodes[1..]);
-    let unsent = |cluster: &Cluster<App>| cluster.app(nodes[1]).talk.stats().protocol_messages_unsent;
-    assert_eq!(unsent(&cluster), 0);
-    let inbox = *cluster.app(nodes[1]).inboxes.last().unwrap();
-    for _ in 0..100 {
-        cluster.with(nodes[1], |app, now| app.talk.next_delivery(now, inbox));
-        run(&mut cluster, ms(80));
-    }
-    assert!(unsent(&cluster) > 0);
-}
-
-#[test]
-fn the_queues_of_several_members_fit_that_of_their_relay() {
+fn one_relay_carries_the_tunnels_to_several_members() {
     let (mut cluster, nodes, _) = cluster(1, 7);
     subscribe(&mut cluster, &nodes[2..], WhenFull::Wait);
-    // The publisher prefers a relay with a link.
-    cluster.tell(nodes[0], Dest::One(id(1)), ECHO, Bytes::new()).unwrap();
     block(&mut cluster, &nodes[..1], &nodes[2..]);
     for _ in 0..10 {
         cluster.tell(nodes[0], Dest::All, TOPIC, vec![0; 100_000].into()).unwrap();
@@ -202,89 +126,6 @@ fn all_copies_of_a_long_message_are_queued() {
         subscribe(&mut cluster, &nodes[1..], WhenFull::DropOldest);
         assert_eq!(cluster.tell(nodes[0], to, TOPIC, vec![0; 16 << 20].into()), Ok(size - 1));
         assert_eq!(cluster.app(nodes[0]).talk.stats().queues_full, 0, "{size} members, {to:?}");
-    }
-}
-
-#[test]
-fn a_relay_logs_the_messages_that_it_loses_and_its_own_flush_succeeds() {
-    let (mut cluster, nodes, _) = cluster(1, 3);
-    block(&mut cluster, &[nodes[0], nodes[2]], &nodes[1..2]);
-    cluster.tell(nodes[0], Dest::One(id(1)), TOPIC, Bytes::new()).unwrap();
-    run(&mut cluster, ms(10_000));
-    assert_loss_is_logged(&mut cluster, nodes[2]);
-    assert_eq!(flush(&mut cluster, nodes[2], ms(10_000)).1, Ok(()));
-}
-
-#[track_caller]
-fn assert_loss_is_logged(cluster: &mut Cluster<App>, relay: NodeId) {
-    assert!(cluster.app(relay).talk.stats().messages_lost > 0);
-    let warning = cluster.with(relay, |app, _| app.talk.next_warning()).unwrap().unwrap();
-    assert!(warning.starts_with("messages to \"m1\" may not have arrived"), "{warning}");
-}
-
-#[test]
-fn a_relay_logs_the_messages_that_do_not_fit_its_queue() {
-    let (mut cluster, nodes, _) = cluster(1, 3);
-    block(&mut cluster, &[nodes[0], nodes[2]], &nodes[1..2]);
-    // The first message selects the relay, which then dials for 3.6 s.
-    for (len, pause) in [(0, 4_000), (3 << 20, 500), (3 << 20, 500)] {
-        cluster.tell(nodes[0], Dest::One(id(1)), TOPIC, vec![0; len].into()).unwrap();
-        run(&mut cluster, ms(pause));
-    }
-    assert_eq!(cluster.app(nodes[2]).talk.stats().queues_full, 1);
-    assert_loss_is_logged(&mut cluster, nodes[2]);
-}
-
-#[test]
-fn a_relay_that_cannot_connect_to_the_receiver_passes_the_messages_on() {
-    for blocked in [2, 3] {
-        let (mut cluster, nodes, _) = cluster(1, 4);
-        subscribe(&mut cluster, &nodes[1..2], WhenFull::Wait);
-        // The sender prefers a relay with a link.
-        cluster.tell(nodes[0], Dest::One(id(blocked)), ECHO, Bytes::new()).unwrap();
-        block(&mut cluster, &[nodes[0], nodes[blocked]], &nodes[1..2]);
-        for _ in 0..50 {
-            cluster.tell(nodes[0], Dest::All, TOPIC, Bytes::new()).unwrap();
-            run(&mut cluster, ms(300));
-        }
-        run(&mut cluster, ms(10_000));
-        assert_eq!(account(cluster.app(nodes[1])), (50, 0), "m{blocked} is blocked");
-    }
-}
-
-/// Only one member reaches the receiver, and the first relay does not reach the third candidate.
-#[test]
-fn a_relay_that_cannot_connect_to_the_next_one_tries_another() {
-    for (unreached, gap) in [(3, 300), (4, 300), (3, 20), (4, 20)] {
-        let (mut cluster, nodes, _) = cluster(1, 5);
-        subscribe(&mut cluster, &nodes[1..2], WhenFull::Wait);
-        // The sender has no other relay.
-        block(&mut cluster, &[nodes[0]], &[nodes[1], nodes[3], nodes[4]]);
-        block(&mut cluster, &[nodes[2]], &[nodes[1], nodes[unreached]]);
-        cluster.tell(nodes[0], Dest::One(id(2)), ECHO, Bytes::new()).unwrap();
-        for _ in 0..50 {
-            cluster.tell(nodes[0], Dest::All, TOPIC, Bytes::new()).unwrap();
-            run(&mut cluster, ms(gap));
-        }
-        run(&mut cluster, ms(30_000));
-        assert_eq!(account(cluster.app(nodes[1])), (50, 0), "without m{unreached}, every {gap} ms");
-    }
-}
-
-/// The leave begins while the relay dials a member that it cannot reach.
-#[test]
-fn a_relay_that_leaves_still_tries_another() {
-    for (delay, within) in [(8_000, None), (10_000, None), (4_000, Some(ms(30_000)))] {
-        let (mut cluster, nodes, _) = cluster(1, 5);
-        subscribe(&mut cluster, &nodes[1..2], WhenFull::Wait);
-        block(&mut cluster, &[nodes[0]], &[nodes[1], nodes[3], nodes[4]]);
-        block(&mut cluster, &[nodes[2]], &[nodes[1], nodes[4]]);
-        cluster.tell(nodes[0], Dest::One(id(2)), ECHO, Bytes::new()).unwrap();
-        cluster.tell(nodes[0], Dest::All, TOPIC, Bytes::new()).unwrap();
-        run(&mut cluster, ms(delay));
-        assert_eq!(leave(&mut cluster, nodes[2], within).1, None, "after {delay} ms");
-        run(&mut cluster, ms(40_000));
-        assert_eq!(account(cluster.app(nodes[1])), (1, 0), "after {delay} ms");
     }
 }
 
@@ -315,9 +156,8 @@ fn a_forwarded_message_arrives_although_a_forwarder_cannot_connect() {
     }
 }
 
-/// The relay still waits to dial again when the forwarder reaches the new process.
 #[test]
-fn messages_that_were_passed_on_do_not_follow_later_ones_after_a_restart() {
+fn forwarded_messages_do_not_follow_later_ones_after_a_restart() {
     let (mut cluster, nodes, runs) = forwarding(1, 8, 4);
     subscribe(&mut cluster, &nodes[1..], WhenFull::DropOldest);
     let send = |cluster: &mut Cluster<App>, numbers: std::ops::Range<u8>| {
@@ -335,16 +175,4 @@ fn messages_that_were_passed_on_do_not_follow_later_ones_after_a_restart() {
     send(&mut cluster, 36..80);
     let bodies = cluster.app(nodes[2]).bodies();
     assert!(bodies.len() >= 40 && bodies.is_sorted(), "{bodies:?}");
-}
-
-#[test]
-fn a_message_that_no_member_can_deliver_is_given_up_once() {
-    let (mut cluster, nodes, _) = cluster(1, 5);
-    block(&mut cluster, &nodes[..4], &nodes[4..]);
-    cluster.tell(nodes[0], Dest::One(id(4)), TOPIC, Bytes::new()).unwrap();
-    run(&mut cluster, ms(20_000));
-    let warnings =
-        nodes.iter().filter_map(|&node| cluster.with(node, |app, _| app.talk.next_warning()).unwrap());
-    assert_eq!(warnings.count(), 1);
-    assert_eq!(cluster.app(nodes[0]).talk.stats().messages_forwarded, 0, "it does not return to its author");
 }

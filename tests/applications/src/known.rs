@@ -4,7 +4,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::history::{Call, Flush, Inbox, Item, Message, Place, Reading, Write, seconds};
+use crate::history::{Call, Inbox, Item, Message, Place, Reading, Write, seconds};
 use crate::oracle::{Facts, Law, Subject, Violation};
 use crate::plan::{How, Step, To};
 
@@ -26,7 +26,6 @@ enum Trigger {
     Write(fn(&Facts<'_>, &Write) -> bool),
     Call(fn(&Facts<'_>, &Call) -> bool),
     Reading(fn(&Facts<'_>, &Reading) -> bool),
-    Flush(fn(&Facts<'_>, &Flush) -> bool),
 }
 
 impl Switch {
@@ -49,22 +48,9 @@ impl Switch {
             (Trigger::Write(is), Subject::Write { write, .. }) => is(facts, &history.writes[*write]),
             (Trigger::Call(is), Subject::Call(call)) => is(facts, &history.calls[*call]),
             (Trigger::Reading(is), Subject::Reading(reading)) => is(facts, &history.readings[*reading]),
-            (Trigger::Flush(is), Subject::Flush(flush)) => is(facts, &history.flushes[*flush]),
             _ => false,
         }
     }
-}
-
-/// Returns a counter of a process that runs at the end.
-fn counter(facts: &Facts<'_>, process: usize, name: &str) -> Option<u64> {
-    facts.process(process).last_view.as_ref().map(|view| view.counters[name])
-}
-
-/// Returns whether the sender cannot dial several possible relays, and the reader was told of a loss.
-fn has_waited_for_relays(facts: &Facts<'_>, inbox: &Inbox, message: &Message) -> bool {
-    let others = (0..facts.history.processes.len()).filter(|&other| other != inbox.process);
-    others.filter(|&relay| facts.is_blocked(message.process, relay)).count() > 1
-        && inbox.items.iter().any(|(_, item)| matches!(item, Item::Missed { .. }))
 }
 
 /// Returns the messages that an inbox has delivered, and that the sender of `message` has begun after it.
@@ -142,16 +128,6 @@ pub const SWITCHES: &[Switch] = &[
         }),
     },
     Switch {
-        name: "N12",
-        fault: "A sender that was declared dead replaces all its connections, and the new one overtakes the old one.",
-        laws: &[Law::Order],
-        trigger: Trigger::Pair(|facts, _, [first, second]| {
-            let sender = facts.name(first.process);
-            first.topic != second.topic
-                && facts.history.processes.iter().any(|other| other.declared_dead.contains(sender))
-        }),
-    },
-    Switch {
         name: "N9",
         fault: "A flush succeeds at once if the member writes the same channel again meanwhile.",
         laws: &[Law::Durable],
@@ -167,34 +143,6 @@ pub const SWITCHES: &[Switch] = &[
                         is_rewrite(it) && flush.result.as_ref().is_some_and(|(end, _)| it.at <= *end)
                     })
                 })
-        }),
-    },
-    Switch {
-        name: "N13",
-        fault: "Messages are lost without `Missed` if a firewall separates several possible relays from an end.",
-        laws: &[Law::Accounted],
-        trigger: Trigger::Message(|facts, inbox, message| {
-            let mut others = (0..facts.history.processes.len()).filter(|&other| other != message.process);
-            facts.is_blocked(message.process, inbox.process)
-                && !facts.has_relay(message.process, inbox.process)
-                && others.any(|relay| counter(facts, relay, "messages_lost") > Some(0))
-        }),
-    },
-    Switch {
-        name: "N21",
-        fault: "A sender changes its relay, and overtakes the messages that wait for a dial or for a slow link; or it skips a subscriber meanwhile.",
-        laws: &[Law::Lossless, Law::Counted],
-        trigger: Trigger::Message(|facts, inbox, message| {
-            let history = facts.history;
-            let mut others = (0..history.processes.len()).filter(|&other| other != message.process);
-            let is_slow =
-                facts.plan.kb_per_second > 0 || others.any(|relay| facts.is_blocked(relay, inbox.process));
-            // A failed call chooses another relay, and so does a repetition of the last sequence numbers, seconds later.
-            let has_called = history.calls.iter().any(|call| call.process == message.process);
-            let first = history.messages.iter().find(|it| it.process == message.process).unwrap_or(message);
-            let is_late = message.accepted().is_some_and(|at| at > first.began + 5.0);
-            facts.is_blocked(message.process, inbox.process)
-                && (is_slow && (has_called || is_late) || has_waited_for_relays(facts, inbox, message))
         }),
     },
     Switch {
@@ -216,22 +164,6 @@ pub const SWITCHES: &[Switch] = &[
             let has_spare_handlers =
                 services().any(|it| it.handlers == 0 || it.handlers as usize > callers.len());
             !has_other_caller || has_spare_handlers || !call.step.at_once || is_fast || is_new || has_option
-        }),
-    },
-    Switch {
-        name: "N19",
-        fault: "A message that exceeds the queue of its relay, or cannot reach it, causes no `Missed` if its sender leaves right afterwards.",
-        laws: &[Law::Accounted],
-        trigger: Trigger::Message(|facts, inbox, message| {
-            let mut relays = (0..facts.history.processes.len()).filter(|&relay| relay != inbox.process);
-            let has_failed = facts.history.has_failed_leave(message.process);
-            let loses = |relay| {
-                counter(facts, relay, "queues_full") > Some(0)
-                    || has_failed && facts.is_blocked(message.process, relay)
-            };
-            facts.is_blocked(message.process, inbox.process)
-                && message.accepted().is_some_and(|at| facts.ending(message.process) < at + 30.0)
-                && relays.any(loses)
         }),
     },
     Switch {
@@ -288,20 +220,6 @@ pub const SWITCHES: &[Switch] = &[
         }),
     },
     Switch {
-        name: "N25",
-        fault: "A flush just after a restart fails for a receiver that leaves meanwhile.",
-        laws: &[Law::Flushed],
-        trigger: Trigger::Flush(|facts, flush| {
-            let (processes, sender) = (&facts.history.processes, facts.process(flush.process));
-            let has_restarted = processes[..flush.process].iter().any(|it| it.name == sender.name);
-            let Some((end, Err(error))) = &flush.result else { return false };
-            let mut receivers = processes.iter().filter(|it| error.starts_with(&format!("{:?}", it.name)));
-            has_restarted
-                && flush.began < sender.started + facts.settle
-                && receivers.any(|it| it.ending.is_some_and(|at| (sender.started..*end).contains(&at)))
-        }),
-    },
-    Switch {
         name: "N28",
         fault: "If a leave times out, subscribers get `Missed` only for about 1 000 topics among all of them.",
         laws: &[Law::Accounted],
@@ -330,50 +248,6 @@ pub const SWITCHES: &[Switch] = &[
                 && first.process > second.process
                 && !facts.is_retained(second)
                 && gaps.count() > 1
-        }),
-    },
-    Switch {
-        name: "N30",
-        fault: "A publisher skips a subscriber while messages that this one is to relay fill their queue for over 10 s.",
-        laws: &[Law::Lossless],
-        trigger: Trigger::Message(|facts, inbox, message| {
-            let history = facts.history;
-            let is_delivered = |number: usize| {
-                inbox.items.iter().any(|(_, item)| matches!(item, Item::Message(read, _) if *read == number))
-            };
-            let published = history.messages.iter().enumerate().filter(|(_, it)| {
-                it.process == message.process
-                    && it.how.is_none()
-                    && it.topic == message.topic
-                    && it.began <= message.began
-            });
-            // The first of the lost messages has waited. The publisher skips the others at once, until the queue has room.
-            let mut lost = published.rev().take_while(|&(number, _)| !is_delivered(number));
-            message.how.is_none()
-                && inbox.options().waits()
-                && facts.plan.kb_per_second > 0
-                && counter(facts, inbox.process, "messages_forwarded") > Some(0)
-                && lost.any(|(_, it)| it.accepted().is_some_and(|at| at > it.began + 10.0))
-        }),
-    },
-    Switch {
-        name: "N31",
-        fault: "Messages are dropped uncounted if their relay cannot dial the receiver, and `Missed` arrives through another one.",
-        laws: &[Law::Counted],
-        trigger: Trigger::Message(|facts, inbox, message| {
-            let mut others = (0..facts.history.processes.len()).filter(|&other| other != message.process);
-            let is_detour = |relay| {
-                facts.is_blocked(relay, inbox.process)
-                    && counter(facts, relay, "messages_forwarded") > Some(0)
-            };
-            let next = delivered_after(facts, inbox, message).next().map_or(f64::INFINITY, |it| it.began);
-            let is_report = |(at, item): &(f64, Item)| {
-                matches!(item, Item::Missed { from, .. } if from == facts.name(message.process))
-                    && (message.began..next).contains(at)
-            };
-            facts.is_blocked(message.process, inbox.process)
-                && others.any(is_detour)
-                && inbox.items.iter().any(is_report)
         }),
     },
     Switch {

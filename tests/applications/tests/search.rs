@@ -88,7 +88,7 @@ fn failed_flushes(plan: &str) -> Vec<String> {
 }
 
 #[test]
-fn the_flush_of_a_forwarder_fails_for_its_own_lost_response() {
+fn the_responses_to_a_forwarded_call_survive_a_reset() {
     let plan = r#"{"forwards": true, "kb_per_second": 200, "members": [
       {"name": "a", "steps": [
         {"Sleep": 5000},
@@ -98,12 +98,11 @@ fn the_flush_of_a_forwarder_fails_for_its_own_lost_response() {
         {"Sleep": 12000},
         {"Flush": 5000}]}], "faults": [
       {"kind": "Reset", "member": "a", "at_ms": 5500}]}"#;
-    // b responds directly. b4 forwards for b2 and b3, and has acknowledged their responses.
-    assert_eq!(failed_flushes(plan), ["b4", "b"]);
+    assert_eq!(failed_flushes(plan), [""; 0]);
 }
 
 #[test]
-fn a_leave_fails_for_a_message_whose_relay_has_left_and_restarted() {
+fn a_leave_delivers_a_message_whose_relay_has_left_and_restarted() {
     let plan = r#"{"seeds": ["b", "a"], "members": [
       {"name": "a", "end": "Leave", "steps": [
         {"Sleep": 6000},
@@ -117,7 +116,8 @@ fn a_leave_fails_for_a_message_whose_relay_has_left_and_restarted() {
         {"Subscribe": {"inbox": {"topic": "t"}}}]}], "faults": [
       {"kind": {"Firewall": ["c"]}, "member": "a"},
       {"kind": "BlackHole", "member": "b", "at_ms": 10100, "for_ms": 5000}]}"#;
-    assert_eq!(failed_flushes(plan), ["a"]);
+    assert_eq!(failed_flushes(plan), [""; 0]);
+    assert!(Outcome::of(&plan.parse().unwrap()).violations.is_empty());
 }
 
 #[test]

@@ -38,6 +38,8 @@ pub(super) enum Presence<'a> {
     Unasked,
     /// Its program does not support the query.
     CannotRespond,
+    /// It has another version of messaging, so no query, event or lock reaches it.
+    OtherVersion,
     Banned,
     Failed(&'a Member),
     /// It has left, or has never joined.
@@ -76,6 +78,9 @@ impl ClusterView {
         let member = self.members.get(name);
         let alive = member.filter(|member| member.status == Status::Alive);
         let response = self.views.get(name);
+        if alive.is_some_and(|member| member.other_version) {
+            return Presence::OtherVersion;
+        }
         // Members that publish their version support the query.
         if response.is_none() && alive.is_some_and(|member| member.version.is_some()) {
             return Presence::Silent;
@@ -113,9 +118,11 @@ impl ClusterView {
             Presence::Responds => Voter::Ready,
             Presence::CannotRespond => Voter::Embedded,
             // Each voter has a topic, so an unasked one is not merely unable to respond.
-            Presence::Silent | Presence::Disputed | Presence::JustJoined | Presence::Unasked => {
-                Voter::Unconfirmed
-            }
+            Presence::Silent
+            | Presence::Disputed
+            | Presence::JustJoined
+            | Presence::Unasked
+            | Presence::OtherVersion => Voter::Unconfirmed,
             Presence::Banned | Presence::Failed(_) => Voter::Down,
             Presence::Absent => Voter::Absent,
         }

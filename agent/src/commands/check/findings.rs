@@ -40,6 +40,8 @@ pub(crate) enum Kind {
     Missing,
     /// Its program does not support the query.
     TooOld,
+    /// It has another version of messaging.
+    Version,
     Banned,
     /// It has another list of alive members.
     Differs,
@@ -60,6 +62,7 @@ impl Kind {
             Self::Silent => "silent",
             Self::Missing => "missing",
             Self::TooOld => "too-old",
+            Self::Version => "version",
             Self::Banned => "banned",
             Self::Differs => "differs",
             Self::Key => "key",
@@ -142,6 +145,11 @@ fn presences(cluster: &ClusterView) -> Vec<Finding> {
             Presence::Unasked | Presence::CannotRespond => {
                 let text = "cannot respond: it is an application that embeds the library";
                 Finding::note(name, Kind::TooOld, text.into())
+            }
+            Presence::OtherVersion => {
+                let text = "has another version of messaging, so it shares no events, queries, key-values or locks with \
+                            this node: upgrade all members to the same release";
+                Finding::fault(name, Kind::Version, text.into())
             }
             Presence::Banned => {
                 let text = "banned by the operator; it needs a new identity to return";

@@ -150,6 +150,15 @@ fn a_member_with_another_key_is_found() {
 }
 
 #[test]
+fn a_member_with_another_version_of_messaging_is_named() {
+    let mut cluster = healthy(&["db-1", "db-2", "db-3"]);
+    cluster.views.remove("db-2");
+    cluster.members.get_mut("db-2").expect("a member").other_version = true;
+    assert_eq!(cluster.kinds(), [kind("db-2", "version")]);
+    assert!(cluster.findings().iter().all(|finding| finding.is_fault));
+}
+
+#[test]
 fn a_member_with_an_earlier_release_is_not_a_fault() {
     let mut cluster = healthy(&["db-1", "db-2", "db-3"]);
     for (name, view) in [("db-2", None), ("db-3", Some(None))] {

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use swim_codec::{FrameWriter, LinkOpen};
+use swim_codec::{FrameWriter, Greeting, LinkMessage, LinkOpen, SessionEnd};
 use swim_core::internal::Link;
 use swim_core::internal::NodeInternals as _;
 use swim_core::{Config, Epoch, Event, Instant, Local, Machine, Node, StreamId, StreamInput, Transmit};
@@ -84,8 +84,8 @@ impl Network {
             return Member::Program(Box::new(Talk::new(node, self.config).expect("valid")));
         }
         node.open_links();
-        node.set(self.now, "talk/0", &payload::topics_register(0)).expect("it fits");
-        Member::Forger(Box::new(Forger { node, links: BTreeMap::new() }))
+        node.set(self.now, "talk/50", &payload::topics_register(0)).expect("it fits");
+        Member::Forger(Box::new(Forger { node, links: BTreeMap::new(), packets: BTreeMap::new() }))
     }
 
     pub(super) fn talk(&mut self, member: usize) -> &mut Talk {
@@ -112,7 +112,7 @@ impl Network {
     ) {
         self.has_forged = true;
         let peer = identity(to).name.id();
-        let Forger { node, links } = self.forger(from);
+        let Forger { node, links, .. } = self.forger(from);
         let open = links.values().find(|link| link.peer() == peer && link.is_ready() && !dials);
         let stream = match open {
             Some(link) => link.stream(),
@@ -298,6 +298,8 @@ impl Member {
 struct Forger {
     node: Node,
     links: BTreeMap<StreamId, Link>,
+    /// Number of the next packet on each link that has greeted.
+    packets: BTreeMap<StreamId, u64>,
 }
 
 impl Forger {
@@ -323,8 +325,24 @@ impl Forger {
         fill: impl FnOnce(&mut FrameWriter<'_>),
     ) -> Option<Vec<u8>> {
         let mut bytes = Vec::new();
-        let mut frame = self.node.link_frame(self.links.get_mut(&stream)?, &mut bytes)?;
-        assert!(frame.push_link(LinkOpen::new(1, lane)), "the frame is empty");
+        let link = self.links.get_mut(&stream)?;
+        if !self.packets.contains_key(&stream) {
+            // Each link has a session of its own.
+            let own =
+                SessionEnd { run: self.node.local().epoch().get(), counter: self.packets.len() as u64 + 1 };
+            let opening = [
+                LinkMessage::Open(LinkOpen::new(swim_talk::internal::VERSION, lane)),
+                LinkMessage::Greeting(Greeting { own, known: None, is_tunnel: false }),
+                LinkMessage::Ack { next: 0 },
+            ];
+            let mut frame = self.node.link_frame(link, &mut bytes)?;
+            assert!(opening.into_iter().all(|message| frame.push_link(message)), "the frame is empty");
+            frame.seal();
+        }
+        let mut frame = self.node.link_frame(link, &mut bytes)?;
+        let next = self.packets.entry(stream).or_default();
+        assert!(frame.push_link(LinkMessage::Packet { number: *next, age: 0 }), "the frame is empty");
+        *next += 1;
         fill(&mut frame);
         frame.seal();
         Some(bytes)

@@ -57,8 +57,8 @@ pub(super) fn forge(network: &mut Network, from: usize, to: usize, input: &mut I
                 let (first, second) = message.split_at(usize::from(input.byte()).min(message.len()));
                 let left = u32::try_from(second.len()).expect("it is short");
                 let left = input.pick(&[left, left, 0, 1 << 20, u32::MAX]);
-                frame.push_fragment(left, &[first])
-                    && (input.byte() == 1 || frame.push_fragment(0, &[second]))
+                frame.push_chunk(1, left, &[first])
+                    && (input.byte() == 1 || frame.push_chunk(1, 0, &[second]))
             } else {
                 frame.push_payload(&[message])
             };
@@ -69,9 +69,9 @@ pub(super) fn forge(network: &mut Network, from: usize, to: usize, input: &mut I
 /// Lets a forger publish its topics or the version of its key-values.
 pub(super) fn set_register(network: &mut Network, forger: usize, input: &mut Input<'_>) {
     let (key, value) = match input.byte() % 4 {
-        0 => ("talk/0", topics_register(number(input))),
+        0 => ("talk/50", topics_register(number(input))),
         1 => ("talk/store", [number(input), number(input)].map(u64::to_be_bytes).concat()),
-        _ => (input.pick(&["talk/0", "talk/1", "talk/store"]), input.bytes().to_vec()),
+        _ => (input.pick(&["talk/50", "talk/51", "talk/store"]), input.bytes().to_vec()),
     };
     let now = network.now;
     // Refused after a claim about the forger has made it leave.

@@ -243,9 +243,8 @@ impl<M: Machine> Cluster<M> {
         // `None` means that the machine has ended, not that its clock stands still.
         let timeout = machine.poll_timeout().map(|deadline| clock.when(deadline).unwrap_or(NEVER));
         self.trace.outcome(sent, timeout);
-        let (machines, trace, streams) = (&self.machines, &self.trace, &self.streams);
-        let step =
-            Step { now, node, call, sent, events, listening, timeout, machine, machines, trace, streams };
+        let (machines, trace) = (&self.machines, &self.trace);
+        let step = Step { now, node, call, sent, events, listening, timeout, machine, machines, trace };
         let broken = self.checkers.iter_mut().find_map(|checker| checker.check(&step).err());
         if let Some(Broken { rule, text }) = broken {
             self.fail(rule, node, text);

@@ -335,13 +335,6 @@ impl Streams {
         }
     }
 
-    /// Returns the number of a stream's connection, which both ends share, and the node at its other end.
-    #[cfg(feature = "scenarios")]
-    pub(crate) fn connection(&self, end: (NodeId, StreamId)) -> Option<(u64, NodeId)> {
-        let flow = self.flow(end).ok()?;
-        Some((flow.pair, self.destination(flow)?))
-    }
-
     /// Returns the outgoing direction of each stream of a node.
     pub(crate) fn of(&self, node: NodeId) -> impl Iterator<Item = Flow> {
         let of_node = (node, StreamId::Dialed(0))..=(node, StreamId::Accepted(u64::MAX));

@@ -333,34 +333,16 @@ pub(super) fn wait(memory: &mut Backpressure, step: &MessageStep<'_>) -> Result<
                 Some(Exemption::LongPause)
             } else if memory.failed_leaves.contains(&sender) {
                 Some(Exemption::FailedLeave)
-            } else if step.views.had_relay(gap.from, step.by.member, message.at) {
-                step.loss_at_relay(message.at)
             } else if message.is_forwarded {
                 step.fault(Parties::Around(step.by.member), message.at)
             } else {
-                loss_on_connection(step, path, message.at)
+                step.fault_among(DISCONNECTS, path, message.at)
             };
             let has_arrived = gap.next.as_ref() == Some(message);
             step.demand(has_arrived, exemption, || format!("applies backpressure, and {gap}"))?;
         }
     }
     Ok(())
-}
-
-/// Returns why a message that was sent at `at` directly to its receiver may be lost.
-fn loss_on_connection(step: &MessageStep<'_>, path: Parties, at: Instant) -> Option<Exemption> {
-    let has_applied = |fault| step.fault_among(&[fault], path, at).is_some();
-    let disconnect = step.fault_among(DISCONNECTS, path, at);
-    // A handshake that stalls times out, unless another connection is opened first, as happens under packet loss.
-    let is_handshake = match disconnect {
-        Some(disconnect) => disconnect == Exemption::NoConnection,
-        None => has_applied(Exemption::Loss),
-    };
-    if is_handshake && has_applied(Exemption::BlackHole) {
-        Some(Exemption::StalledHandshake)
-    } else {
-        disconnect
-    }
 }
 
 /// Time for which members store broadcasts for those that are partitioned.

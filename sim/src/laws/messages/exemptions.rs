@@ -80,7 +80,7 @@ exemptions! {
         cause: "A partition or a firewall separates a member from others.",
         end: "It ends 10 s after the repair.",
         reason: "Of all messages, only broadcasts outlast a long partition.",
-        manual: "messaging.md", "a long partition | only broadcasts survive",
+        manual: "messaging.md", "a longer partition | queued messages are lost",
     }
     Crash = "crash" {
         cause: "A member has crashed, and another one still considers that process alive.",
@@ -92,19 +92,19 @@ exemptions! {
         cause: "A member gets another address.",
         end: "It ends 10 s after the member has noticed that.",
         reason: "Others dial the old address until they learn the new one.",
-        manual: "messaging.md", "a connection stalls, as after an address change | it is replaced after 1.25 s",
+        manual: "messaging.md", "after 1.25 s without a byte on a connection that has stalled",
     }
     BlackHole = "black-hole" {
         cause: "The open connections of a member stop delivering, without an error.",
         end: "It ends 10 s later.",
         reason: "A connection is replaced only after it has delivered nothing for a while.",
-        manual: "messaging.md", "a connection stalls, as after an address change | it is replaced after 1.25 s",
+        manual: "messaging.md", "after 1.25 s without a byte on a connection that has stalled",
     }
     BrokenStreams = "broken-streams" {
         cause: "Connections are reset, or stall.",
         end: "It ends 10 s after the last reset or stall.",
         reason: "A connection that is reset loses what is in flight.",
-        manual: "calls.md", "`Lost` | the member or connection failed after the request was sent",
+        manual: "calls.md", "`Lost` | the member has restarted, was declared dead, or could not be reached for 3 s after the request was sent",
     }
     SlowHost = "slow-host" {
         cause: "The host of a member is paused or slow, or has a wrong clock.",
@@ -157,14 +157,8 @@ exemptions! {
     DeadLink = "dead-link" {
         cause: "A black hole, a move or a partition may have left a dead connection that is not closed yet.",
         end: "It ends after 75 s, when idle connections have closed.",
-        reason: "The first message on such a connection waits for its replacement, and its losses are known only when it closes.",
-        manual: "messaging.md", "a connection stalls, as after an address change | it is replaced after 1.25 s",
-    }
-    Relay = "relay" {
-        cause: "Two members could not connect, so their messages may travel through a third member.",
-        end: "It ends when they have dialled each other again: for `done` and `sequence` with the relay itself, and otherwise 75 s after the fault.",
-        reason: "The relay confirms a message in place of its receiver.",
-        manual: "members.md", "through a relay or to over 64 receivers | the forwarding member has acknowledged it",
+        reason: "The first message on such a connection waits for its replacement.",
+        manual: "messaging.md", "after 1.25 s without a byte on a connection that has stalled",
     }
     WrongView = "wrong-view" {
         cause: "A member does not know yet that another one has started, returned or ended.",
@@ -212,7 +206,7 @@ exemptions! {
         cause: "A reader with backpressure reads nothing for 10 s.",
         end: "It covers only what was sent before it reads again.",
         reason: "A publisher waits for 10 s.",
-        manual: "messaging.md", "once, while the connection lasts and the subscriber never pauses for 10 s",
+        manual: "messaging.md", "once, while the subscriber never pauses for 10 s",
     }
     ShortTimeout = "short-timeout" {
         cause: "The timeout of a call or a flush is shorter than the time that the law allows.",
@@ -268,35 +262,17 @@ exemptions! {
         reason: "A reader takes that for a restart, and may count those messages as missed although it has read them.",
         manual: "known-issues.md", "`Missed` can be too high once after a running sender has raised its epoch",
     }
-    CrossedClose = "crossed-close" {
-        cause: "A peer has closed an idle connection while the member was writing to it.",
-        end: "It covers only that member's flush, until the connection has closed.",
-        reason: "The peer cannot send a receipt after its FIN, so the sender reports the message as unconfirmed.",
-        manual: "known-issues.md", "A flush can fail although the message has arrived, if its receiver closes an idle connection at the same moment.",
-    }
-    BrokenConnection = "broken-connection" {
-        cause: "The network has broken a connection between two running members.",
-        end: "It covers only what was sent before its ends have noticed that.",
-        reason: "Nothing is sent again on the next connection.",
-        manual: "messaging.md", "a connection is reset, as by a firewall that has forgotten it | messages in flight are lost",
-    }
     FalseDeath = "false-death" {
         cause: "One of two running members has declared the other one dead.",
-        end: "It covers only what was sent before it considers that member alive again, and both ends have closed their connections.",
-        reason: "A member closes its connections to a dead one.",
+        end: "It covers only what was sent before it considers that member alive again.",
+        reason: "A member sends nothing new to a dead one, and does not wait for it.",
         manual: "messaging.md", "A message can be lost silently just after subscribing, or while the subscriber is declared dead.",
-    }
-    OvertakenRelay = "overtaken-relay" {
-        cause: "The sender has had a relay to the receiver.",
-        end: "It covers only what was sent before it gave up that relay.",
-        reason: "A direct message does not wait for the relayed ones before it.",
-        manual: "known-issues.md", "When a sender changes its relay, or connects directly again, it can overtake relayed messages.",
     }
     LostForward = "lost-forward" {
         cause: "The sender has left after a fault that may have lost a message at its forwarder.",
         end: "It covers only that message.",
         reason: "The sender leaves before it repeats the last sequence number through other forwarders.",
-        manual: "known-issues.md", "A subscriber gets no `Missed` for a message that is lost with its forwarder or relay, if the sender leaves right afterwards.",
+        manual: "known-issues.md", "A subscriber gets no `Missed` for a message that is lost with its forwarder, if the sender leaves right afterwards.",
     }
     OvertakenForward = "overtaken-forward" {
         cause: "A member has joined or left since the message was sent through a forwarder, or has returned within 30 s before.",
@@ -304,41 +280,17 @@ exemptions! {
         reason: "Later messages take other forwarders, and the reader drops one that they have overtaken.",
         manual: "known-issues.md", "If the receivers of a forwarded message change, or one has just returned, a later one can overtake and displace it.",
     }
-    NoConnection = "no-connection" {
-        cause: "Three dials to a running member have failed in a row, or a handshake has had no response for 10 s.",
-        end: "It covers only what was sent until a second after that.",
-        reason: "The sender gives up on its queue, and waits a second before it dials again.",
-        manual: "messaging.md", "no connection can be opened for 10 s | another member *relays* the messages, or they count as `Missed`",
-    }
     FailedLeave = "failed-leave" {
         cause: "The leave of the sender has reported that not everything has arrived.",
         end: "It covers only what that process has sent.",
         reason: "A leave has a deadline.",
         manual: "members.md", "The member flushes for up to 8 s, but gives up after 4 s without progress.",
     }
-    ReplacedLinks = "replaced-links" {
-        cause: "The sender or the receiver has learned that a member, possibly a third one, has declared it dead.",
-        end: "It covers only what was sent until 5 s after that, when the old connections have closed.",
-        reason: "That member replaces all its connections, and the new ones overtake what is still on the old ones.",
-        manual: "known-issues.md", "A member that learns that it was declared dead replaces all its connections, also to members that never believed that.",
-    }
     DroppedFarewell = "dropped-farewell" {
         cause: "A datagram from the sender to the receiver was lost while the sender was leaving.",
         end: "It covers only the count of what that process has sent.",
         reason: "That count travels in datagrams, which are not acknowledged.",
         manual: "known-issues.md", "A subscriber gets no `Missed` for the last messages of a leaving sender if the datagrams with their count are lost.",
-    }
-    StalledHandshake = "stalled-handshake" {
-        cause: "Connections stop delivering, and a handshake times out or is prolonged by packet loss.",
-        end: "It covers only what was sent until 10 s after that.",
-        reason: "Only a connection that both ends have opened is replaced without loss.",
-        manual: "known-issues.md", "A connection that stalls before both ends have completed its handshake is not replaced without loss.",
-    }
-    OldAddress = "old-address" {
-        cause: "Three dials in a row have failed, the last one to an address that its running member has given up.",
-        end: "It covers only what was sent until a second after that.",
-        reason: "The sender gives up on its queue before it learns the new address.",
-        manual: "known-issues.md", "A sender gives up after three refused dials, even if its receiver has only changed its address.",
     }
     StalledForward = "stalled-forward" {
         cause: "A partition, a move, a black hole, a slow host or link, or packet loss may have delayed a forwarded message.",
@@ -350,7 +302,7 @@ exemptions! {
 
 /// Time after a fault within which connections may still break, or be missing.
 pub(super) const RECOVERY: Duration = Duration::from_secs(10);
-/// Time within which an idle connection closes and a relay is given up, which both take a minute.
+/// Time within which an idle connection closes, which takes a minute.
 const LINK_RENEWAL: Duration = Duration::from_secs(75);
 
 impl Exemption {
@@ -371,10 +323,7 @@ impl Exemption {
             | Self::SlowHost
             | Self::SlowLink
             | Self::Loss => RECOVERY,
-            Self::DeadLink | Self::Relay => LINK_RENEWAL,
-            Self::NoConnection | Self::OldAddress => Duration::from_secs(1),
-            // A member tests an old connection for a second, and its peer uses that connection until the FIN arrives.
-            Self::ReplacedLinks => Duration::from_secs(5),
+            Self::DeadLink => LINK_RENEWAL,
             _ => Duration::ZERO,
         }
     }

@@ -99,7 +99,7 @@ impl Gap {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Progress {
     Sent,
-    /// A flush has succeeded, because a forwarder or a relay has it.
+    /// A flush has succeeded, because a forwarder has it.
     Confirmed,
     Arrived,
 }
@@ -183,7 +183,7 @@ impl Owed {
                     format!("finds that all has arrived, but {reader} lacks {} {number}", debt.item.kind)
                 })?;
                 // Only messages are followed further: a later run of the sender replaces its values.
-                if matches!(exemption, Some(Exemption::Forwarded | Exemption::Relay))
+                if exemption == Some(Exemption::Forwarded)
                     && matches!((debt.item.kind, debt.progress), (Kind::Message(_), Progress::Sent))
                 {
                     debt.progress = Progress::Confirmed;
@@ -245,9 +245,6 @@ impl Debt {
             Some(unread)
         } else if self.is_forwarded {
             Some(Exemption::Forwarded)
-        } else if step.views.had_relay(from, to, at) {
-            // Any fault that delays a dial causes a relay, also loss and a slow host, so the sender is asked.
-            Some(Exemption::Relay)
         } else {
             None
         }
@@ -302,19 +299,16 @@ pub(super) fn done(owed: &mut Owed, step: &MessageStep<'_>) -> Result<(), String
         Note::Settled if step.stays(by) => {
             for (&(from, _), debts) in owed.all.iter_mut().filter(|((_, reader), _)| *reader == by) {
                 for (number, debt) in debts.iter().filter(|(_, debt)| debt.progress == Progress::Confirmed) {
-                    let exemption = if step.views.had_relay(from.member, by.member, debt.item.at) {
-                        step.loss_at_relay(debt.item.at)
-                    } else {
-                        let around = Parties::Around(by.member);
-                        let leave = step.fault_among(&[Exemption::Leave], around, debt.item.at);
-                        let has_returned = step.running.iter().any(|other| {
-                            step.views.has_returned(from.member, other.member, debt.item.at - RETURN_TIME)
-                        });
-                        let has_new_routes = leave.is_some() || has_returned;
-                        step.fault(around, debt.item.at)
-                            .or(has_new_routes.then_some(Exemption::OvertakenForward))
-                            .or(debt.gap.exemption())
-                    };
+                    let around = Parties::Around(by.member);
+                    let leave = step.fault_among(&[Exemption::Leave], around, debt.item.at);
+                    let has_returned = step.running.iter().any(|other| {
+                        step.views.has_returned(from.member, other.member, debt.item.at - RETURN_TIME)
+                    });
+                    let has_new_routes = leave.is_some() || has_returned;
+                    let exemption = step
+                        .fault(around, debt.item.at)
+                        .or(has_new_routes.then_some(Exemption::OvertakenForward))
+                        .or(debt.gap.exemption());
                     step.demand(false, exemption, || {
                         format!("lacks message {number} of {from}, which has found that all has arrived")
                     })?;
@@ -499,8 +493,6 @@ pub(super) fn flush(ends: &mut BTreeMap<MemberRun, Instant>, step: &MessageStep<
             } else if step.running.iter().any(|&holder| step.was_refused(holder, step.by.member, since)) {
                 // A member that refuses the key-values cannot confirm them.
                 Some(Exemption::StoreLimit)
-            } else if step.crossings.has_affected(step.by.member, since) {
-                Some(Exemption::CrossedClose)
             } else {
                 // Messages on a dead link count as lost only when it is closed, which can be after the earlier flush.
                 step.fault(around, since).or_else(|| step.fault_among(&[Exemption::DeadLink], around, since))

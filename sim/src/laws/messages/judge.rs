@@ -5,12 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
-use swim_core::internal::NodeInternals as _;
-use swim_core::{Fact, Incarnation, Instant, State, Transmit};
+use swim_core::{Addr, Fact, Incarnation, Instant, State, Transmit};
 use swim_talk::StoreConfig;
 
-use super::connections::{Connections, moved_from};
-use super::crossings::Crossings;
 use super::delivery::{Expected, Gap, Ledger};
 use super::links::REACH;
 use super::tally::Tally;
@@ -42,7 +39,6 @@ pub(super) struct MessageStep<'a> {
     pub(super) ended: &'a BTreeMap<MemberRun, Instant>,
     pub(super) views: &'a Views,
     pub(super) faults: &'a FaultLog,
-    pub(super) crossings: &'a Crossings,
     /// Maximum number of receivers of a message that no other member forwards.
     pub(super) max_direct: usize,
     pub(super) store_limits: StoreConfig,
@@ -104,12 +100,6 @@ impl MessageStep<'_> {
             .is_some_and(|end| end.since(at) <= REACH || may_be_delayed(self.faults, path, at))
     }
 
-    /// Returns why a message that was sent at `at` through a relay may be lost: with a connection or a member on its way, and
-    /// otherwise because a direct one has overtaken it.
-    pub(super) fn loss_at_relay(&self, at: Instant) -> Option<Exemption> {
-        self.fault(Parties::Around(self.by.member), at).or(Some(Exemption::OvertakenRelay))
-    }
-
     pub(super) fn has_slow_links(&self) -> bool {
         self.fault_among(&[Exemption::SlowLink], Parties::Around(self.by.member), self.now).is_some()
     }
@@ -155,12 +145,8 @@ pub(crate) struct MessageJudge {
     clock: Instant,
     faults: FaultLog,
     pub(super) views: Views,
-    crossings: Crossings,
-    connections: Connections,
     /// Each observer with a subject that it has declared dead while that was running.
     false_deaths: BTreeSet<(u32, u32)>,
-    /// Number of times that each run has learned of its own death.
-    heard_deaths: BTreeMap<MemberRun, u64>,
     running: BTreeSet<MemberRun>,
     leavers: BTreeSet<MemberRun>,
     ended: BTreeMap<MemberRun, Instant>,
@@ -202,10 +188,7 @@ impl MessageJudge {
             clock: Instant::ZERO,
             faults,
             views: Views::default(),
-            crossings: Crossings::default(),
-            connections: Connections::default(),
             false_deaths: BTreeSet::new(),
-            heard_deaths: BTreeMap::new(),
             running: BTreeSet::new(),
             leavers: BTreeSet::new(),
             ended: BTreeMap::new(),
@@ -241,7 +224,6 @@ impl MessageJudge {
         let Some(run) = run_of(member, &self.running).map(|run| MemberRun { member, run }) else { return };
         self.running.remove(&run);
         self.views.forget(now, member);
-        self.connections.forget(NodeId(member));
         for (observer, subject) in std::mem::take(&mut self.false_deaths) {
             if observer == member || subject == member {
                 self.faults.end(Exemption::FalseDeath, Scope::Pair(observer, subject), now);
@@ -314,7 +296,7 @@ impl MessageJudge {
         message: &Expected,
     ) -> Option<Exemption> {
         let from = run.member;
-        let is_direct = !message.is_forwarded && !self.views.had_relay(from, reader, message.at);
+        let is_direct = !message.is_forwarded;
         let is_flushed = self.flushed.get(&run).is_some_and(|&last| message.position.1 <= last);
         let is_recent = at.since(message.at) <= REACH && !(is_direct && is_flushed);
         let parties = if is_direct { Parties::Path { from, to: reader } } else { Parties::Around(from) };
@@ -392,7 +374,6 @@ impl MessageJudge {
                 ended: &self.ended,
                 views: &self.views,
                 faults: &self.faults,
-                crossings: &self.crossings,
                 max_direct: self.max_direct,
                 store_limits: self.store_limits,
                 refusals: &self.refusals,
@@ -426,16 +407,7 @@ impl Checker<Program> for MessageJudge {
             }
         }
         let node = crate::laws::HasNode::node(step.machine);
-        let deaths = node.heard_deaths();
-        if deaths > 0 && self.heard_deaths.insert(by, deaths) != Some(deaths) {
-            self.faults.add(Exemption::ReplacedLinks, Scope::Member(by.member), step.now);
-        }
         self.views.record_contact(step.now, by.member, node.contact());
-        self.crossings.record(step.now, by.member, *step.call, step.sent);
-        self.connections.record(step, &self.false_deaths, &self.faults);
-        for to in step.machine.relayed_members() {
-            self.views.record_relay(step.now, by.member, to);
-        }
         // The network gives no notice of a datagram to an address without a listener.
         for sent in step.sent.iter().filter(|_| self.leavers.contains(&by)) {
             if let Transmit::Datagram { ref to } = sent.transmit
@@ -460,4 +432,13 @@ impl Checker<Program> for MessageJudge {
             _ => {}
         }
     }
+}
+
+/// Returns the running process that a member still knows under an address at which nobody listens.
+fn moved_from(step: &Step<'_, Program>, addr: &Addr) -> Option<NodeId> {
+    let known = step.machine.talk().node().members().filter(|member| member.addr() == *addr);
+    known.filter_map(|member| step.machine.view_of(member.name())).find_map(|(run, _)| {
+        let peer = NodeId(run.member);
+        (step.machines.get(peer)?.run() == run && step.machines.is_running(peer)).then_some(peer)
+    })
 }

@@ -5,8 +5,6 @@
 //! one of the [exemptions] that the law lists in [`laws`] excuses it.
 
 mod calls;
-mod connections;
-mod crossings;
 mod delivery;
 mod exemptions;
 mod faults;
@@ -310,14 +308,11 @@ const FAULTS: &[Exemption] = {
     use Exemption::{BlackHole, BrokenStreams, Crash, Cut, Interference, Loss, Move, SlowHost};
     &[Interference, Cut, Crash, Move, BlackHole, BrokenStreams, SlowHost, Loss]
 };
-/// The causes for which a message on a connection may be lost. Packet loss is none, because TCP retransmits, and neither is
-/// a stall, because the connection is then replaced. A partition, a move or a slow host counts only by these effects.
-const DISCONNECTS: &[Exemption] = {
-    use Exemption::{BrokenConnection, FalseDeath, Interference, NoConnection, OldAddress, ReplacedLinks};
-    &[Interference, BrokenConnection, FalseDeath, NoConnection, ReplacedLinks, OldAddress]
-};
+/// The causes for which a message to a running process may be lost. Faults of the network are none, because its session continues
+/// on another connection. They count only if they cause a verdict.
+const DISCONNECTS: &[Exemption] = &[Exemption::Interference, Exemption::FalseDeath];
 /// The late effects of faults. They excuse little, so a law asks for them by name.
-const LINGERING: &[Exemption] = &[Exemption::DeadLink, Exemption::Relay];
+const LINGERING: &[Exemption] = &[Exemption::DeadLink];
 
 /// Returns all laws. Each accepts only the exemptions in its row.
 #[rustfmt::skip]
@@ -329,12 +324,11 @@ fn laws() -> Vec<MessageLaw> {
     vec![
         law("order", Box::new(delivery::order), &[], &[]),
         law("sequence", with_memory(order::sequence), &[],
-            &[Interference, BrokenConnection, FalseDeath, NoConnection, ReplacedLinks, Relay, Forwarded, Coalescing]),
+            &[Interference, Forwarded, Coalescing]),
         law("count", Box::new(delivery::count), &[],
             &[SenderGone, ReceiverGone, LostFarewell, Forwarded, Coalescing, RaisedEpoch, LostForward, DroppedFarewell]),
         law("wait", with_memory(delivery::wait), DISCONNECTS,
-            &[Crash, Leave, SenderGone, ReceiverGone, LostFarewell, LongPause, FailedLeave, OvertakenRelay, LostForward,
-                StalledHandshake]),
+            &[Crash, Leave, SenderGone, ReceiverGone, LostFarewell, LongPause, FailedLeave, LostForward]),
         law("broadcast", with_memory(delivery::broadcast), &[], &[SenderGone, Old]),
         law("end", with_memory(calls::end), &[], &[]),
         law("truth", with_memory(calls::truth), &[], &[]),
@@ -345,20 +339,19 @@ fn laws() -> Vec<MessageLaw> {
         law("begun", with_memory(queues::begun), DISCONNECTS,
             &[Crash, Leave, SenderGone, ShortTimeout]),
         law("share", with_memory(queues::share), FAULTS,
-            &[Leave, SlowReader, FullInbox, SpeedChange, DeadLink, Relay, Forwarded]),
+            &[Leave, SlowReader, FullInbox, SpeedChange, DeadLink, Forwarded]),
         law("store", with_memory(stores::store), &[], &[StoreLimit]),
         law("lease", with_memory(stores::lease), &[], &[SlowHost, Leave]),
         law("room", with_memory(stores::room), &[], &[StoreLimit]),
         law("departed", with_memory(stores::departed), FAULTS, &[SlowLink]),
         law("turns", with_memory(stores::turns), &[], &[]),
         law("done", with_memory(flushes::done), DISCONNECTS,
-            &[Crash, SlowReader, FullInbox, Relay, DeclaredDead, ReceiverGone, Forwarded, Reported, Old, StoreLimit,
-                FullQueue, OvertakenRelay, OvertakenForward, StalledForward]),
+            &[Crash, SlowReader, FullInbox, DeclaredDead, ReceiverGone, Forwarded, Reported, Old, StoreLimit,
+                FullQueue, OvertakenForward, StalledForward]),
         law("handoff", with_memory(flushes::handoff), &[],
             &[SlowReader, FullInbox, ReceiverGone, Reported, Old, StoreLimit, Overwritten, Alone]),
         law("flush", with_memory(flushes::flush), FAULTS,
-            &[Leave, SlowReader, SlowLink, FullQueue, DeadLink, WrongView, ShortTimeout, StoreLimit, NoPeer,
-                CrossedClose]),
+            &[Leave, SlowReader, SlowLink, FullQueue, DeadLink, WrongView, ShortTimeout, StoreLimit, NoPeer]),
         law("early", with_memory(lifetime::early), &[], &[]),
         law("ready", with_memory(lifetime::ready), &[],
             &[Interference, Cut, Crash, Move, BlackHole, BrokenStreams, SlowHost, DeclaredDead, StoreLimit]),
@@ -530,8 +523,8 @@ mod tests {
             for &fault in FAULTS.iter().filter(|&&fault| fault != Exemption::Interference) {
                 assert_eq!(during(fault, Scope::All), Some(law), "{fault:?}");
             }
-            assert_eq!(during(Exemption::BrokenConnection, Scope::Pair(1, 2)), Some(law));
-            assert_eq!(during(Exemption::BrokenConnection, Scope::Pair(1, 0)), None);
+            assert_eq!(during(Exemption::FalseDeath, Scope::Pair(1, 2)), Some(law));
+            assert_eq!(during(Exemption::FalseDeath, Scope::Pair(1, 0)), (law == "sequence").then_some(law));
         }
     }
 

@@ -46,8 +46,6 @@ pub(super) fn sequence(sequences: &mut Sequences, step: &MessageStep<'_>) -> Res
         Some(Exemption::Coalescing)
     } else if is_forwarded || sent(latest_number).1 {
         Some(Exemption::Forwarded)
-    } else if step.views.had_relay(from.member, step.by.member, start) {
-        Some(Exemption::Relay)
     } else {
         step.fault(path, start)
     };

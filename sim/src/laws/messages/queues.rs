@@ -111,11 +111,6 @@ pub(super) fn begun(
 /// Returns why a request that was sent at `start` may be lost before its handler begins.
 fn lost_request(step: &MessageStep<'_>, parties: Parties, start: Instant) -> Option<Exemption> {
     use Exemption::{BlackHole, BrokenStreams, DeadLink, Leave, Loss, SlowHost, SlowLink};
-    let parties = match parties {
-        // Any member may be the relay, with which the request can be lost.
-        Parties::Path { from, to } if step.views.had_relay(from, to, start) => Parties::Around(from),
-        _ => parties,
-    };
     let fault = step.fault(parties, start);
     // A request on a connection that stalls is lost only if its receiver leaves before it arrives.
     let stall =

@@ -16,8 +16,6 @@ pub(super) struct Views {
     all: BTreeMap<(u32, u32), View>,
     /// The members that believe to be the last one, and since when. The laws of membership compare that with the truth.
     last_since: BTreeMap<u32, Instant>,
-    /// The last time at which a sender had a relay to a receiver.
-    relayed: BTreeMap<(u32, u32), Instant>,
     /// The last time at which an observer has considered a crashed process of a subject alive; `None` while it does.
     stale: BTreeMap<(u32, u32), Option<Instant>>,
 }
@@ -77,15 +75,6 @@ impl Views {
         } else {
             self.last_since.remove(&observer);
         }
-    }
-
-    pub(super) fn record_relay(&mut self, now: Instant, from: u32, to: u32) {
-        self.relayed.insert((from, to), now);
-    }
-
-    /// Whether the sender has had a relay to the receiver at any time from `since` on.
-    pub(super) fn had_relay(&self, from: u32, to: u32, since: Instant) -> bool {
-        self.relayed.get(&(from, to)).is_some_and(|&last| since <= last)
     }
 
     pub(super) fn last_member_since(&self, observer: u32) -> Option<Instant> {

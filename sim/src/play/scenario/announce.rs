@@ -150,9 +150,7 @@ impl Effect {
     /// Returns its exemption and those of its late effects, with each scope.
     fn entries(&self) -> Vec<(Exemption, Scope)> {
         let late: &[Exemption] = match self.exemption {
-            Exemption::Cut | Exemption::Move => &[Exemption::DeadLink, Exemption::Relay],
-            Exemption::BlackHole => &[Exemption::DeadLink],
-            Exemption::BrokenStreams => &[Exemption::Relay],
+            Exemption::Cut | Exemption::Move | Exemption::BlackHole => &[Exemption::DeadLink],
             _ => &[],
         };
         let mut entries = Vec::new();

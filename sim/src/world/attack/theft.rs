@@ -9,8 +9,8 @@ use std::ops::Range;
 use std::time::Duration;
 
 use swim_codec::{
-    Certificate, Challenge, Claim, Echo, Fingerprint, FrameWriter, HEADER_LEN, Header, LinkOpen, Message,
-    Nonce, Ping, Proof, Proofs, Register, Sequence, Status,
+    Certificate, Challenge, Claim, Echo, Fingerprint, FrameWriter, Greeting, HEADER_LEN, Header, LinkMessage,
+    LinkOpen, Message, Nonce, Ping, Proof, Proofs, Register, Sequence, SessionEnd, Status,
 };
 use swim_core::internal::Link;
 use swim_core::internal::NodeInternals as _;
@@ -43,7 +43,7 @@ mod talk {
     pub(super) const BROADCAST: u8 = 8;
     pub(super) const FORWARD: u8 = 11;
     /// Register with the flags and the topics of a member, eight bytes each.
-    pub(super) const TOPICS: &str = "talk/0";
+    pub(super) const TOPICS: &str = "talk/50";
 }
 
 /// Starts an attack with the files of a node, with one action in each interval until some time.
@@ -355,8 +355,15 @@ impl RogueNode {
                 .concat();
         let payloads = [forward(&tell), forward(&ask), broadcast, tell, ask];
         let mut bytes = Vec::new();
+        // Each link has a later session than the one before it. On an open one, the greeting is skipped, and the packet a duplicate.
+        let own = SessionEnd { run: 1, counter: now.as_nanos().max(1) };
         let Some(mut frame) = self.node.link_frame(link, &mut bytes) else { return };
-        let _fits = frame.push_link(LinkOpen::new(1, 0));
+        let _fits = frame.push_link(LinkMessage::Open(LinkOpen::new(swim_talk::internal::VERSION, 0)))
+            && frame.push_link(LinkMessage::Greeting(Greeting { own, known: None, is_tunnel: false }))
+            && frame.push_link(LinkMessage::Ack { next: 0 });
+        frame.seal();
+        let Some(mut frame) = self.node.link_frame(link, &mut bytes) else { return };
+        let _fits = frame.push_link(LinkMessage::Packet { number: 0, age: 0 });
         for payload in &payloads {
             let _fits = frame.push_payload(&[payload]);
         }

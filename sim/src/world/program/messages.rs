@@ -187,7 +187,7 @@ impl Program {
                 let known = self.talk.node().member_by_id(self.id_of(member));
                 // "`Missed` counts only messages whose publisher knew the subscriber." A ping can end a join without its topics.
                 let is_known =
-                    known.is_some_and(|it| it.state() <= State::Suspect && it.register("talk/0").is_some());
+                    known.is_some_and(|it| it.state() <= State::Suspect && it.register("talk/50").is_some());
                 (self.run_of_member(member).into_iter().collect(), is_known)
             }
             To::AllBut(_) => {

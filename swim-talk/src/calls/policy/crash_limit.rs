@@ -1,7 +1,7 @@
 //! Limits the retries of an idempotent call after crashes.
 //!
-//! A request may crash its member, and would then crash one after the other. A broken link does not tell a crash from a fault of
-//! the network, so each process whose link broke counts as one *loss*, until it turns out to run.
+//! A request may crash its member, and would then crash one after the other. Silence does not tell a crash from a fault of
+//! the network, so each process at which the request was lost counts as one *loss*, until it turns out to run.
 //!
 //! ```text
 //!            the third loss              all three processes have ended
@@ -13,7 +13,7 @@
 //! A process has ended if it has exited or restarted, or stays silent while the caller reaches others. While the caller reaches
 //! nobody, silence proves nothing, so the call waits.
 //!
-//! A process counts once, except behind a relay, which does not say which process it had reached. A member that leaves does not
+//! A process counts once, except behind a forwarder, which does not say which process it had reached. A member that leaves does not
 //! count, and neither does the silence of a member that was already suspect when it got the request.
 
 use alloc::collections::BTreeMap;
@@ -30,7 +30,7 @@ use crate::calls::Calls;
 use crate::calls::call::Call;
 use crate::calls::state::{Input, Retry, Route, State as CallState};
 use crate::context::Context;
-use crate::links::Lane;
+use crate::links::{Lane, Need};
 use crate::subscriptions::is_leaving;
 
 /// Bounds the memory of a call that sets no bound on its crashes.
@@ -60,17 +60,17 @@ impl CrashLimit {
         let (mut epoch, state) = self.asked.get(&member).copied().unzip();
         let was_silent_before = state == Some(State::Suspect) && !known.has_exited();
         match at {
-            Break::ToRelay => return,
+            Break::ByCallee => return,
             Break::ToCallee(_) if was_silent_before && known.state() == State::Dead => return,
             Break::ToCallee(linked) => {
                 // A link may have reached a process that the node does not know yet.
                 epoch = epoch.max(linked);
                 self.losses.retain(|loss| (loss.member, loss.epoch) != (member, epoch));
             }
-            // The relay may have declared it dead first.
-            Break::BehindRelay if was_silent_before && known.state() != State::Alive => return,
-            // The relay does not say which process it had reached, so each report counts.
-            Break::BehindRelay => {}
+            // The forwarder may have declared it dead first.
+            Break::BehindForwarder if was_silent_before && known.state() != State::Alive => return,
+            // The forwarder does not say which process it had reached, so each report counts.
+            Break::BehindForwarder => {}
         }
         if self.losses.len() < LOSSES_MAX {
             self.losses.push(Loss { member, name: known.name().to_string(), epoch });
@@ -78,16 +78,17 @@ impl CrashLimit {
     }
 }
 
-/// The link that has broken on the way of a request.
+/// Where a request was lost.
 #[derive(Clone, Copy)]
 pub(in crate::calls) enum Break {
     /// With the epoch at its other end, if that is known.
     ToCallee(Option<Epoch>),
-    ToRelay,
-    BehindRelay,
+    /// The callee runs, and has given the caller up.
+    ByCallee,
+    BehindForwarder,
 }
 
-/// A process whose link broke while it had the request.
+/// A process at which the request was lost.
 #[cfg_attr(test, derive(Clone))]
 struct Loss {
     member: MemberId,
@@ -186,8 +187,7 @@ impl Calls {
         }
         for member in undecided {
             if cx.is_live(member) {
-                let (links, cx) = cx.split_links();
-                links.try_dial(cx, member, Lane::Quick);
+                cx.connect(member, Lane::Quick, Need::Link);
             }
         }
         let retry =

@@ -6,15 +6,14 @@ use core::mem;
 use core::net::SocketAddr;
 use core::time::Duration;
 
-use swim_codec::{FrameWriter, Header, LinkMessage, LinkMessages, LinkOpen, STREAM_PREFIX_LEN, Sequence};
+use swim_codec::{FrameWriter, Header, LinkMessages, STREAM_PREFIX_LEN, Sequence};
 use swim_core::internal::BrokenLink;
 use swim_core::{Addr, ClusterId, Epoch, Instant, Keyring, MemberId, State, StreamId};
 
 use crate::config::TalkConfig;
 use crate::header::Payload;
-use crate::links::in_flight::{Tally, Ticket, Unreceipted};
-use crate::links::receipts::LastInput;
-use crate::links::transport::{Transport, Wire};
+use crate::links::in_flight::Ticket;
+use crate::links::transport::{Listed, Transport, Wire};
 use crate::links::{LinkContext, Links};
 use crate::message::Run;
 use crate::stats::TalkStats;
@@ -51,12 +50,22 @@ pub(super) struct View {
     pub(super) port: u16,
     pub(super) peer_epoch: u8,
     pub(super) peer_state: State,
+    /// Time at which the peer was declared dead.
+    pub(super) peer_since: Instant,
     pub(super) dials: u64,
 }
 
 impl End {
     pub(super) fn new(now: Instant, side: usize, epoch: u8, peer_epoch: u8) -> Self {
-        let view = View { side, epoch, port: 1, peer_epoch, peer_state: State::Alive, dials: 0 };
+        let view = View {
+            side,
+            epoch,
+            port: 1,
+            peer_epoch,
+            peer_state: State::Alive,
+            peer_since: Instant::ZERO,
+            dials: 0,
+        };
         let mut end = Self { links: Links::default(), view };
         end.on_members_changed(now);
         end
@@ -77,19 +86,8 @@ impl End {
         result
     }
 
-    /// Does what `Talk` does after the node's table has changed.
     pub(super) fn on_members_changed(&mut self, now: Instant) {
-        let View { side, peer_epoch, peer_state, .. } = self.view;
-        let peer = member(1 - side);
-        self.with(now, &TalkConfig::default(), |links, mut cx| {
-            if peer_state == State::Dead && links.epoch_of(peer) <= Some(epoch(peer_epoch)) {
-                links.remove_member(&mut cx, peer);
-            } else {
-                links.break_older_epochs(&mut cx, peer, epoch(peer_epoch));
-                links.end_cooldown(&mut cx, peer);
-            }
-            links.check_addresses(&mut cx);
-        });
+        self.with(now, &TalkConfig::default(), |links, mut cx| links.on_members_changed(&mut cx, |_| false));
     }
 }
 
@@ -105,7 +103,6 @@ pub(super) struct ModelWire {
     pub(super) peer: MemberId,
     pub(super) epoch: Epoch,
     pub(super) is_ready: bool,
-    pub(super) confirms: bool,
 }
 
 /// Starts a frame that is not sealed with a key.
@@ -131,26 +128,9 @@ pub(in crate::links) fn body_of(frame: &mut [u8]) -> &[u8] {
     opened.expect("a valid frame").body
 }
 
-/// Returns the body of a frame as version 1 writes and reads it: without receipts, `resume` and `is_only`.
-pub(super) fn as_version_1(body: &[u8]) -> Vec<u8> {
-    let mut keyring = Keyring::plain();
-    let mut buf = Vec::new();
-    let mut frame = start_frame(&mut keyring, FRAME_MAX, &mut buf);
-    for message in LinkMessages::new(body) {
-        let fits = match message.expect("a valid message") {
-            LinkMessage::Open(open) => frame.push_link(LinkOpen::new(1, open.lane)),
-            LinkMessage::Payload(bytes) => frame.push_payload(&[bytes]),
-            LinkMessage::Fragment { left, bytes } => frame.push_fragment(left, &[bytes]),
-            _ => true,
-        };
-        assert!(fits, "the frame has become shorter");
-    }
-    frame.seal();
-    body_of(&mut buf).to_vec()
-}
-
 impl Transport for ModelNode {
     type Wire = ModelWire;
+    const PACKET_MAX: usize = FRAME_MAX - 200;
 
     fn dial_link(&mut self, peer: MemberId) -> Option<(ModelWire, Addr)> {
         let view = &mut self.view;
@@ -161,8 +141,7 @@ impl Transport for ModelNode {
         // In decimal digits: the dialler from 1, its epoch, and the number of the dial.
         let id = 1_000 * (view.side as u64 + 1) + 100 * u64::from(view.epoch) + view.dials;
         let stream = StreamId::Dialed(id);
-        let wire =
-            ModelWire { stream, peer, epoch: epoch(view.peer_epoch), is_ready: false, confirms: false };
+        let wire = ModelWire { stream, peer, epoch: epoch(view.peer_epoch), is_ready: false };
         Some((wire, addr(1)))
     }
 
@@ -179,10 +158,9 @@ impl Transport for ModelNode {
         let input = &*mem::take(input);
         match input {
             [] => Ok(None),
-            &[CHALLENGE, peer_epoch, confirms] => {
+            &[CHALLENGE, peer_epoch] => {
                 wire.is_ready = true;
                 wire.epoch = epoch(peer_epoch);
-                wire.confirms = confirms == 1;
                 Ok(Some(LinkMessages::new(&[])))
             }
             [FRAME, body @ ..] => Ok(Some(LinkMessages::new(body))),
@@ -198,12 +176,24 @@ impl Transport for ModelNode {
         None
     }
 
-    fn state_of(&self, _: MemberId) -> Option<State> {
-        Some(self.view.peer_state)
+    fn draw_run(&mut self) -> u64 {
+        self.view.epoch.into()
     }
 
-    fn epoch_of(&self, _: MemberId) -> Option<Epoch> {
-        Some(epoch(self.view.peer_epoch))
+    fn listed(&self, _: MemberId) -> Option<Listed> {
+        let View { peer_state: state, peer_since: since, peer_epoch, .. } = self.view;
+        Some(Listed {
+            state,
+            since,
+            epoch: epoch(peer_epoch),
+            is_banned: false,
+            is_leaving: false,
+            talks: true,
+        })
+    }
+
+    fn relays(&self) -> Vec<MemberId> {
+        Vec::new()
     }
 
     fn addr_of(&self, _: MemberId) -> Option<Addr> {
@@ -218,11 +208,6 @@ impl Transport for ModelNode {
 impl Wire for ModelWire {
     fn stream(&self) -> StreamId {
         self.stream
-    }
-
-    fn id(&self) -> u64 {
-        let (StreamId::Dialed(id) | StreamId::Accepted(id)) = self.stream;
-        id
     }
 
     fn peer(&self) -> MemberId {
@@ -240,10 +225,6 @@ impl Wire for ModelWire {
     fn is_ready(&self) -> bool {
         self.is_ready
     }
-
-    fn is_confirmed_by_peer(&self) -> bool {
-        self.confirms
-    }
 }
 
 impl Links<ModelNode> {
@@ -254,7 +235,8 @@ impl Links<ModelNode> {
         let Self {
             links,
             lanes,
-            incomplete,
+            peers,
+            tunnels: _,
             writable,
             commands,
             deadlines,
@@ -265,7 +247,7 @@ impl Links<ModelNode> {
             lost: _,
             is_flushing: _,
         } = self;
-        (links, lanes, incomplete, writable, commands, deadlines, addr)
+        (links, lanes, peers, writable, commands, deadlines, addr)
     }
 }
 
@@ -274,7 +256,7 @@ impl Clone for Links<ModelNode> {
         Self {
             links: self.links.clone(),
             lanes: self.lanes.clone(),
-            incomplete: self.incomplete,
+            peers: self.peers.clone(),
             writable: self.writable.clone(),
             commands: self.commands.clone(),
             deadlines: self.deadlines.clone(),
@@ -297,16 +279,10 @@ impl Hash for Payload {
     }
 }
 
-// No step of a link depends on these while no flush waits.
-macro_rules! not_hashed {
-    ($($name:ty),+) => {$(
-        impl Hash for $name {
-            fn hash<H: Hasher>(&self, _: &mut H) {}
-        }
-    )+};
+// No step of a link depends on it.
+impl Hash for Ticket {
+    fn hash<H: Hasher>(&self, _: &mut H) {}
 }
-
-not_hashed!(LastInput, Tally, Ticket, Unreceipted);
 
 impl Hash for Run {
     fn hash<H: Hasher>(&self, state: &mut H) {

@@ -1,11 +1,11 @@
 //! Model checking of the two ends of a lane: all orders of messages, deliveries, timeouts and faults, within bounds.
 //!
 //! Every step runs the real [`Links`](super::Links), with real frames and timers (`end`). `world` stands in for TCP and
-//! the node's handshake, and checks the rules in the header of [`super`]. It also checks that messages arrive whole.
+//! the node's handshake, and checks the rules of [`super`] and of the session. It also checks that messages arrive whole.
 //! The search skips states that it has seen, also at another time.
 //!
 //! Limits of the model: time passes only from one deadline to the next; a frame arrives in one piece; no response is
-//! awaited; a member is never suspected. A peer of an earlier release is this code without receipts.
+//! awaited; a member is never suspected; there is no relay.
 //!
 //! `TEST_DEPTH=weekly` adds a fault to each scenario.
 
@@ -37,18 +37,15 @@ struct Scenario {
     has_long_message: bool,
     faults: &'static [Fault],
     max_faults: u8,
-    peer: Peer,
     /// Whether further inputs can come before an end is polled for its output.
     has_late_polls: bool,
-    /// Whether each message is a request, which stays open at its receiver.
-    has_requests: bool,
 }
 
 #[derive(Clone, Copy, PartialEq)]
 enum Fault {
     /// One connection delivers nothing, for any time or for ever.
     Stall,
-    /// The same for all connections, including new ones.
+    /// The same for all connections, including new ones, for up to 15 s.
     Partition,
     /// A connection is reset, and loses the data on its way.
     Reset,
@@ -60,14 +57,6 @@ enum Fault {
     Death,
     /// A member advertises another address.
     Move,
-}
-
-#[derive(Clone, Copy, PartialEq)]
-enum Peer {
-    Current,
-    WithoutReceipts,
-    /// Without receipts, and it does not confirm a link either.
-    WithoutConfirmation,
 }
 
 struct Checker {
@@ -88,7 +77,7 @@ impl Model for Checker {
     }
 
     fn steps(&mut self, world: &World) -> Result<Vec<Step>, String> {
-        let mut steps = world.due_steps(&self.scenario);
+        let mut steps = world.due_steps();
         if steps.is_empty() {
             world.check_rest();
             self.rests += 1;
@@ -141,15 +130,8 @@ fn check(mut scenario: Scenario) {
     assert!(states > 100 && checker.rests > 1, "the search hardly began");
 }
 
-const ONE_FAULT: Scenario = Scenario {
-    messages: [1, 1],
-    has_long_message: false,
-    faults: &[],
-    max_faults: 1,
-    peer: Peer::Current,
-    has_late_polls: false,
-    has_requests: false,
-};
+const ONE_FAULT: Scenario =
+    Scenario { messages: [1, 1], has_long_message: false, faults: &[], max_faults: 1, has_late_polls: false };
 const ALL: &[Fault] = &[
     Fault::Stall,
     Fault::Partition,
@@ -196,23 +178,11 @@ fn the_rules_hold_with_two_faults() {
 }
 
 #[test]
-fn a_request_lasts_as_long_as_its_link_or_the_one_that_resumes_it() {
-    check(Scenario { messages: [2, 0], faults: ALL, has_requests: true, ..ONE_FAULT });
-    check(Scenario { faults: &[Fault::Stall], has_requests: true, ..ONE_FAULT });
+fn the_rules_hold_if_a_member_is_declared_dead_and_a_link_is_reset() {
+    check(Scenario { faults: &[Fault::Death, Fault::Reset], max_faults: 2, ..ONE_FAULT });
 }
 
 #[test]
-fn the_rules_hold_with_a_peer_without_receipts() {
-    check(Scenario {
-        messages: [1, 0],
-        faults: ALL,
-        peer: Peer::WithoutReceipts,
-        has_requests: true,
-        ..ONE_FAULT
-    });
-}
-
-#[test]
-fn the_rules_hold_with_a_peer_that_does_not_confirm_links() {
-    check(Scenario { faults: &[Fault::Reset], peer: Peer::WithoutConfirmation, ..ONE_FAULT });
+fn the_rules_hold_if_a_member_restarts_behind_a_stalled_link() {
+    check(Scenario { messages: [2, 0], faults: &[Fault::Stall, Fault::Restart], max_faults: 2, ..ONE_FAULT });
 }

@@ -8,21 +8,18 @@ use core::time::Duration;
 use swim_codec::{LinkMessage, LinkMessages};
 use swim_core::{Instant, State, StreamId, StreamInput, Transmit};
 
-use super::end::{CHALLENGE, End, FRAME, ModelWire, as_version_1, body_of, epoch, member};
-use super::{Fault, ORIGIN, Peer, Scenario};
+use super::end::{CHALLENGE, End, FRAME, ModelWire, body_of, epoch, member};
+use super::{Fault, ORIGIN, Scenario};
 use crate::config::TalkConfig;
-use crate::header::{Header, LinkId, Payload};
-use crate::links::state::LinkState;
+use crate::header::{Header, Payload};
 use crate::links::{Lane, LinkEvent};
 
-/// Length of a message that is sent in two fragments, in bytes.
+/// Length of a message that is sent in two chunks, in bytes.
 const LONG: usize = 4_200;
 /// Length above which a frame fills the socket's buffer, so that its write completes only when it arrives.
 const BUFFER: usize = 1_000;
-/// Time after which TCP gives up.
-const TCP_TIMEOUT: Duration = Duration::from_secs(900);
-/// Time without input before which no link is stalled; see `docs/wire.md`.
-const STALL: Duration = Duration::from_millis(1_250);
+/// Time after which a partition ends: later than each timeout of a link.
+const PARTITION_MAX: Duration = Duration::from_secs(15);
 
 #[derive(Clone, Hash)]
 pub(super) struct World {
@@ -31,12 +28,10 @@ pub(super) struct World {
     ends: [Rc<End>; 2],
     connections: BTreeMap<u64, Connection>,
     messages: Vec<Message>,
-    /// The messages that have arrived, as requests that wait for a response. Empty unless the scenario has requests.
-    requests: Vec<Request>,
     faults: u8,
-    /// Set while new connections are stalled, too.
-    is_partitioned: bool,
-    /// Cleared by any fault other than one stall of an open link with receipts.
+    /// Time since which new connections are stalled, too.
+    partition: Option<Instant>,
+    /// Cleared when a process ends, or has considered its peer dead for ten minutes.
     is_lossless: bool,
 }
 
@@ -47,8 +42,6 @@ struct Connection {
     /// Packets on their way to each side.
     packets: [VecDeque<Packet>; 2],
     is_stalled: bool,
-    /// Set if it is or was stalled, and has no receipts.
-    has_stalled: bool,
 }
 
 #[derive(Clone, Copy, Default, Hash)]
@@ -56,13 +49,10 @@ struct Socket {
     state: SocketState,
     /// Epoch of the process that has opened it.
     epoch: u8,
-    /// Set once a frame shows that the peer uses the stream as a link, or no such frame is to be expected.
+    /// Set once a frame shows that the peer uses the stream as a link.
     is_confirmed: bool,
-    /// Set if it was confirmed when its end learned of a later epoch of the peer.
-    is_outdated: bool,
     has_sent_fin: bool,
     has_received_fin: bool,
-    last_input: Instant,
 }
 
 #[derive(Clone, Copy, Default, PartialEq, Hash)]
@@ -88,20 +78,10 @@ enum Packet {
 #[derive(Clone, Copy, Default, Debug, Hash)]
 struct Message {
     from: usize,
-    is_written: bool,
-    /// Set if its sender had an event after its last write, or has restarted.
+    /// Set if its session has ended before its sender had an ack, or if its sender has restarted.
     is_reported: bool,
-    is_returned: bool,
+    is_refused: bool,
     has_arrived: bool,
-}
-
-#[derive(Clone, Copy, Debug, Hash)]
-struct Request {
-    callee: usize,
-    /// The connection on which it has arrived, or the one that has resumed it.
-    connection: u64,
-    /// The link that the callee has recorded for it.
-    link: LinkId,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -113,10 +93,6 @@ pub(super) enum Step {
     },
     Poll(usize),
     Timeout(usize),
-    TcpTimeout {
-        id: u64,
-        side: usize,
-    },
     // Steps that may never occur.
     Send(usize),
     /// A reset discards the data before it.
@@ -166,15 +142,17 @@ impl World {
             ends: [0, 1].map(|side| Rc::new(End::new(ORIGIN, side, 1, 1))),
             connections: BTreeMap::new(),
             messages: Vec::new(),
-            requests: Vec::new(),
             faults: scenario.max_faults,
-            is_partitioned: false,
+            partition: None,
             is_lossless: true,
         }
     }
 
     /// Returns the steps of which one occurs in the end. Without any, the world is at rest.
-    pub(super) fn due_steps(&self, scenario: &Scenario) -> Vec<Step> {
+    pub(super) fn due_steps(&self) -> Vec<Step> {
+        if self.partition.is_some_and(|since| self.now.since(since) >= PARTITION_MAX) {
+            return alloc::vec![Step::Heal];
+        }
         let mut steps = Vec::new();
         for side in 0..2 {
             if self.ends[side].links.has_output() {
@@ -193,17 +171,6 @@ impl World {
         for (side, deadline) in deadlines.into_iter().enumerate() {
             if deadline.is_some() && deadline <= until {
                 steps.push(Step::Timeout(side));
-            }
-        }
-        if steps.is_empty() {
-            for (&id, connection) in &self.connections {
-                for (side, socket) in connection.sockets.iter().enumerate() {
-                    // Without receipts, only TCP ends a stream that hangs.
-                    let has_receipts = scenario.peer == Peer::Current;
-                    if socket.state == SocketState::Link && socket.has_sent_fin && !has_receipts {
-                        steps.push(Step::TcpTimeout { id, side });
-                    }
-                }
             }
         }
         steps
@@ -237,14 +204,14 @@ impl World {
                 }
             }
         }
-        if self.is_partitioned {
+        if self.partition.is_some() {
             steps.push(Step::Heal);
         } else if allows(Fault::Partition) && !self.connections.is_empty() {
             steps.push(Step::Partition);
         }
         for (&id, connection) in &self.connections {
             if connection.is_stalled {
-                if !self.is_partitioned {
+                if self.partition.is_none() {
                     steps.push(Step::Resume(id));
                 }
                 continue;
@@ -279,66 +246,50 @@ impl World {
         let config = TalkConfig::default();
         let now = self.now;
         match step {
-            Step::Deliver { id, to } => self.deliver(scenario, &config, id, to),
-            Step::Poll(side) => self.poll(scenario, side),
+            Step::Deliver { id, to } => self.deliver(&config, id, to),
+            Step::Poll(side) => self.poll(side),
             Step::Timeout(side) => {
                 self.now = now.max(self.ends[side].links.next_deadline().expect("a deadline"));
                 let now = self.now;
                 self.end(side).with(now, &config, |links, mut cx| links.handle_timeout(&mut cx, |_| false));
             }
-            Step::TcpTimeout { id, side } => {
-                self.now = now + TCP_TIMEOUT;
-                let connection = self.connection(id);
-                connection.sockets[side].state = SocketState::Closed;
-                connection.packets[1 - side].clear();
-                self.input(id, side, StreamInput::Failed);
-            }
             Step::Send(side) => self.send(scenario, side),
             Step::Discard { id, to } => {
                 self.connection(id).packets[to] = [Packet::Reset].into();
-                self.deliver(scenario, &config, id, to);
+                self.deliver(&config, id, to);
             }
             Step::Resume(id) => self.connection(id).is_stalled = false,
             Step::Heal => {
-                self.is_partitioned = false;
+                self.partition = None;
                 for connection in self.connections.values_mut() {
                     connection.is_stalled = false;
                 }
             }
             Step::LearnEpoch(side) => {
                 let epoch = self.ends[1 - side].view.epoch;
-                self.record_epoch(side, epoch);
                 let end = self.end(side);
                 end.view.peer_epoch = epoch;
                 end.view.peer_state = State::Alive;
                 end.on_members_changed(now);
             }
             Step::Refute(side) => {
-                self.end(1 - side).with(now, &config, |links, mut cx| links.replace_all(&mut cx));
+                self.end(1 - side).links.probe_all();
                 self.end(side).view.peer_state = State::Alive;
                 self.end(side).on_members_changed(now);
             }
-            fault => self.inject(scenario, fault),
+            fault => self.inject(fault),
         }
         for side in 0..2 {
             self.take_results(side);
             if !scenario.has_late_polls && self.ends[side].links.has_output() {
-                self.poll(scenario, side);
+                self.poll(side);
             }
         }
-        self.check_requests(scenario);
-        if scenario.peer != Peer::Current {
-            self.excuse_hanging_messages();
-        }
+        self.check_confirmed();
         self.connections.retain(|_, connection| connection.is_in_use());
         // History that no rule reads any more would only multiply the states.
         for message in self.messages.iter_mut().filter(|message| message.has_arrived) {
             message.is_reported = false;
-        }
-        for socket in self.connections.values_mut().flat_map(|connection| &mut connection.sockets) {
-            if socket.state != SocketState::Link || self.now.since(socket.last_input) >= STALL {
-                socket.last_input = Instant::ZERO;
-            }
         }
         // Ids are used again, so that equal states are recognised.
         let has_output = self.ends.iter().any(|end| end.links.has_output());
@@ -349,32 +300,21 @@ impl World {
                 }
             }
         }
-        assert!(self.now.since(ORIGIN) < 20 * TCP_TIMEOUT, "nothing at rest: timers run for hours");
+        assert!(self.now.since(ORIGIN) < Duration::from_secs(7_200), "nothing at rest: timers run for hours");
     }
 
-    fn inject(&mut self, scenario: &Scenario, fault: Step) {
+    fn inject(&mut self, fault: Step) {
         let now = self.now;
-        let is_first = self.faults == scenario.max_faults;
         self.faults -= 1;
-        self.is_lossless = false;
         match fault {
-            Step::Stall(id) => {
-                let connection = self.connection(id);
-                connection.is_stalled = true;
-                let streams = [0, 1].map(|side| connection.stream(id, side));
-                let is_open = |side: usize| {
-                    let link = self.ends[side].links.links.get(&streams[side]);
-                    link.is_some_and(|link| link.state.can_carry())
-                };
-                self.is_lossless = is_first && scenario.peer == Peer::Current && is_open(0) && is_open(1);
-            }
+            Step::Stall(id) => self.connection(id).is_stalled = true,
             Step::Reset(id) => self.connection(id).packets = [[Packet::Reset].into(), [Packet::Reset].into()],
             Step::Refuse { id, to } => {
                 let config = TalkConfig { max_links: 0, ..TalkConfig::default() };
-                self.deliver(scenario, &config, id, to);
+                self.deliver(&config, id, to);
             }
             Step::Partition => {
-                self.is_partitioned = true;
+                self.partition = Some(now);
                 for connection in self.connections.values_mut() {
                     connection.is_stalled = true;
                 }
@@ -395,11 +335,12 @@ impl World {
                     message.is_reported = true;
                 }
                 let epochs = [0, 1].map(|side| self.ends[side].view.epoch);
-                self.requests.retain(|request| request.callee != side);
+                self.is_lossless = false;
                 self.ends[side] = Rc::new(End::new(now, side, epochs[side] + 1, epochs[1 - side]));
             }
             Step::DeclareDead(side) => {
                 self.end(side).view.peer_state = State::Dead;
+                self.end(side).view.peer_since = now;
                 self.end(side).on_members_changed(now);
             }
             Step::Move(side) => {
@@ -414,16 +355,17 @@ impl World {
         let number = u8::try_from(self.messages.len()).expect("a few messages");
         let is_first = self.messages.iter().all(|message| message.from != side);
         let len = if scenario.has_long_message && is_first && side == 0 { LONG } else { 1 };
-        let payload = Payload::new(Header::Cancel { call: number.into() }, alloc::vec![number; len].into());
+        let payload =
+            Payload::new(Header::Read { topic: 0, number: number.into() }, alloc::vec![number; len].into());
         let now = self.now;
         let queued = self.end(side).with(now, &TalkConfig::default(), |links, cx| {
             links.push(cx, member(1 - side), Lane::Bulk, payload)
         });
-        self.messages.push(Message { from: side, is_returned: queued.is_err(), ..Message::default() });
+        self.messages.push(Message { from: side, is_refused: queued.is_err(), ..Message::default() });
     }
 
     /// Delivers the next packet of a connection, as TCP and the node's handshake do.
-    fn deliver(&mut self, scenario: &Scenario, config: &TalkConfig, id: u64, to: usize) {
+    fn deliver(&mut self, config: &TalkConfig, id: u64, to: usize) {
         let now = self.now;
         let own_epoch = self.ends[to].view.epoch;
         let connection = self.connection(id);
@@ -432,7 +374,6 @@ impl World {
         let socket = &mut connection.sockets[to];
         let replies = &mut connection.packets[1 - to];
         let is_blocking = matches!(&packet, Packet::Frame(body) if body.len() > BUFFER);
-        let resumed = if let Packet::Frame(body) = &packet { resumed_by(body) } else { None };
         match (socket.state, packet) {
             (SocketState::Closed, Packet::Reset) => {}
             (SocketState::Closed, _) => {
@@ -447,17 +388,9 @@ impl World {
             (SocketState::Listening, Packet::Frame(body)) => {
                 socket.state = SocketState::Link;
                 socket.is_confirmed = true;
-                socket.last_input = now;
                 let stream = StreamId::Accepted(id);
                 let peer_epoch = epoch(peer.epoch);
-                let wire = ModelWire {
-                    stream,
-                    peer: member(1 - to),
-                    epoch: peer_epoch,
-                    is_ready: true,
-                    confirms: false,
-                };
-                self.record_epoch(to, peer.epoch);
+                let wire = ModelWire { stream, peer: member(1 - to), epoch: peer_epoch, is_ready: true };
                 self.end(to)
                     .with(now, config, |links, mut cx| links.accept(&mut cx, wire, None, &body, &mut []));
             }
@@ -469,21 +402,10 @@ impl World {
             (SocketState::Link, Packet::Syn) => unreachable!("only an acceptor receives SYN"),
             (SocketState::Link, Packet::SynAck) => self.input(id, to, StreamInput::Connected),
             (SocketState::Link, Packet::Challenge) => {
-                let confirms = scenario.peer != Peer::WithoutConfirmation;
-                socket.is_confirmed = !confirms;
-                let before = self.retired(to);
-                self.input(id, to, StreamInput::Data(&mut [CHALLENGE, peer.epoch, confirms.into()]));
-                for old in self.retired(to).into_iter().filter(|old| !before.contains(old)) {
-                    let silence = now.since(self.connections[&old].sockets[to].last_input);
-                    assert!(
-                        silence >= STALL,
-                        "replaced only by a working link: {old} had input {silence:?} ago"
-                    );
-                }
+                self.input(id, to, StreamInput::Data(&mut [CHALLENGE, peer.epoch]));
             }
             (SocketState::Link, Packet::Frame(body)) => {
                 socket.is_confirmed = true;
-                socket.last_input = now;
                 self.input(id, to, StreamInput::Data(&mut [&[FRAME], &*body].concat()));
             }
             (SocketState::Link, Packet::Fin) => {
@@ -498,9 +420,6 @@ impl World {
                 self.input(id, to, StreamInput::Failed);
             }
         }
-        if scenario.has_requests {
-            self.record_requests(id, to, resumed);
-        }
         if is_blocking && peer.state == SocketState::Link {
             self.input(id, 1 - to, StreamInput::Written);
         }
@@ -510,12 +429,12 @@ impl World {
         let stream = self.connections[&id].stream(id, side);
         let now = self.now;
         self.end(side).with(now, &TalkConfig::default(), |links, mut cx| {
-            links.handle_stream(&mut cx, stream, input, |_| false);
+            links.handle_stream(&mut cx, stream, input);
         });
     }
 
     /// Carries out all output of one end.
-    fn poll(&mut self, scenario: &Scenario, side: usize) {
+    fn poll(&mut self, side: usize) {
         let now = self.now;
         let config = TalkConfig::default();
         let mut buf = Vec::new();
@@ -530,8 +449,7 @@ impl World {
                         dialler: side,
                         sockets: [Socket::default(); 2],
                         packets: [VecDeque::new(), VecDeque::new()],
-                        is_stalled: self.is_partitioned,
-                        has_stalled: false,
+                        is_stalled: self.partition.is_some(),
                     };
                     connection.sockets[side].state = SocketState::Link;
                     connection.sockets[side].epoch = self.ends[side].view.epoch;
@@ -539,7 +457,7 @@ impl World {
                     self.connections.insert(id_of(stream), connection);
                 }
                 Some(Transmit::Write { stream }) => {
-                    self.write(scenario, id_of(stream), side, body_of(&mut buf));
+                    self.write(id_of(stream), side, body_of(&mut buf));
                 }
                 Some(Transmit::Finish { stream }) => {
                     let connection = self.connection(id_of(stream));
@@ -549,10 +467,6 @@ impl World {
                         socket.state = SocketState::Closed;
                     }
                     connection.packets[1 - side].push_back(Packet::Fin);
-                    // A link that is closed as idle is not replaced.
-                    if connection.is_stalled {
-                        self.is_lossless = false;
-                    }
                 }
                 Some(Transmit::Abort { stream }) => {
                     let connection = self.connection(id_of(stream));
@@ -564,27 +478,13 @@ impl World {
         }
     }
 
-    fn write(&mut self, scenario: &Scenario, id: u64, side: usize, body: &[u8]) {
+    fn write(&mut self, id: u64, side: usize, body: &[u8]) {
         let socket = self.connections[&id].sockets[side];
         assert!(socket.state == SocketState::Link && !socket.has_sent_fin, "a closed stream is written");
-        for message in LinkMessages::new(body) {
-            let Ok(
-                LinkMessage::Payload([.., number])
-                | LinkMessage::Fragment { bytes: [.., number], .. }
-                | LinkMessage::Chunk { bytes: [.., number], .. },
-            ) = message
-            else {
-                continue;
-            };
-            assert!(socket.is_confirmed, "accepted first: message {number} is written on {id}");
-            assert!(!socket.has_received_fin, "nothing after FIN: message {number} is written on {id}");
-            assert!(!socket.is_outdated, "no earlier epoch: message {number} is written on {id}");
-            let message = &mut self.messages[usize::from(*number)];
-            message.is_written = true;
-            message.is_reported = false;
-        }
-        let body: Rc<[u8]> =
-            if scenario.peer == Peer::Current { body.into() } else { as_version_1(body).into() };
+        let has_packet =
+            LinkMessages::new(body).any(|message| matches!(message, Ok(LinkMessage::Packet { .. })));
+        assert!(socket.is_confirmed || !has_packet, "a packet is written on {id} before the peer's greeting");
+        let body: Rc<[u8]> = body.into();
         let is_blocking = body.len() > BUFFER;
         self.connection(id).packets[1 - side].push_back(Packet::Frame(body));
         if !is_blocking {
@@ -606,140 +506,72 @@ impl World {
     /// Takes the events and the received messages of one end.
     fn take_results(&mut self, side: usize) {
         while !self.ends[side].links.events.is_empty() {
-            match self.end(side).links.events.pop_front().expect("an event") {
-                LinkEvent::Undelivered(_, payload) => {
-                    let message = &mut self.messages[usize::from(payload.body[0])];
-                    assert!(!message.has_arrived, "at most once: a message is returned after it has arrived");
-                    assert!(!self.is_lossless, "a stall loses nothing: a message is returned");
-                    message.is_returned = true;
-                }
-                event @ (LinkEvent::MaybeLost(_) | LinkEvent::Unreachable(..) | LinkEvent::Broken { .. }) => {
-                    let is_broken = matches!(event, LinkEvent::Broken { .. });
-                    assert!(
-                        !(is_broken && self.is_lossless),
-                        "a stall loses nothing: a link of {side} breaks"
-                    );
-                    for message in self.messages.iter_mut().filter(|message| message.from == side) {
-                        message.is_reported |= message.is_written;
-                    }
-                }
+            let Some(LinkEvent::Ended(..)) = self.end(side).links.events.pop_front() else { continue };
+            let view = self.ends[side].view;
+            self.is_lossless &=
+                view.peer_state != State::Dead || self.now.since(view.peer_since).as_secs() < 600;
+            assert!(
+                !self.is_lossless,
+                "only a session's end loses: that of {side} has ended without a reason"
+            );
+            for number in 0..self.messages.len() {
+                let is_lost = self.messages[number].from == side && !self.is_in_flight(number);
+                self.messages[number].is_reported |= is_lost;
             }
         }
         while !self.ends[side].links.received.is_empty() {
             let received = self.end(side).links.received.pop_front().expect("a message");
-            let Header::Cancel { call } = received.header else {
+            let Header::Read { number, .. } = received.header else {
                 panic!("whole messages: {:?}", received.header)
             };
-            let number = call as usize;
+            let number = usize::try_from(number).expect("a few messages");
             let is_whole =
                 [1, LONG].contains(&received.body.len()) && received.body.last() == received.body.first();
             assert!(is_whole, "whole messages: {number} has {} bytes", received.body.len());
             let message = self.messages[number];
-            assert!(!message.has_arrived && !message.is_returned, "at most once: {number} is {message:?}");
+            assert!(!message.has_arrived && !message.is_refused, "at most once: {number} is {message:?}");
             let mut later = self.messages[number + 1..].iter().filter(|later| later.from == message.from);
             let is_overtaken = later.any(|later| later.has_arrived);
-            assert!(!is_overtaken || message.is_reported, "in order: message {number} was overtaken");
+            assert!(!is_overtaken, "in order: message {number} was overtaken");
             self.messages[number].has_arrived = true;
         }
     }
 
-    /// Records the requests that a connection has just delivered, or has taken over from the one that it has `resumed`.
-    fn record_requests(&mut self, connection: u64, callee: usize, resumed: Option<u64>) {
-        let links = &self.ends[callee].links;
-        if !links.events.iter().any(|event| matches!(event, LinkEvent::Broken { .. })) {
-            for request in
-                self.requests.iter_mut().filter(|it| it.callee == callee && Some(it.connection) == resumed)
-            {
-                request.connection = connection;
-            }
-        }
-        self.requests.extend(links.received.iter().map(|received| Request {
-            callee,
-            connection,
-            link: received.link,
-        }));
+    /// Returns whether a message is queued at its sender, or has no ack.
+    fn is_in_flight(&self, number: usize) -> bool {
+        let from = self.messages[number].from;
+        let mut pending = self.ends[from].links.pending((member(1 - from), Lane::Bulk));
+        pending.any(|payload| usize::from(payload.body[0]) == number)
     }
 
-    /// Checks that a break would now end exactly those requests whose connection neither works nor is being resumed.
-    fn check_requests(&mut self, scenario: &Scenario) {
-        let ends = &self.ends;
-        self.requests.retain(|request| {
-            let links = &ends[request.callee].links;
-            let works = links.links.iter().any(|(&stream, link)| match &link.state {
-                LinkState::Requested { handover: Some(handover) } => handover.own.link == request.connection,
-                state => state.can_carry() && id_of(stream) == request.connection,
-            });
-            let survives = links.survivors(member(1 - request.callee), false).includes(request.link, false);
-            // An earlier release would never cancel a request that it has given up.
-            assert_eq!(
-                survives,
-                works && scenario.peer == Peer::Current,
-                "broken law: a request belongs to its link: {request:?}"
+    fn check_confirmed(&self) {
+        for (number, message) in self.messages.iter().enumerate() {
+            let is_settled = message.has_arrived || message.is_refused || message.is_reported;
+            assert!(
+                is_settled || self.is_in_flight(number),
+                "arrived means confirmed: message {number} has vanished"
             );
-            works
-        });
-    }
-
-    /// The exception to "no silent loss": without receipts, a link is closed while its last frames hang.
-    fn excuse_hanging_messages(&mut self) {
-        for connection in self.connections.values_mut() {
-            connection.has_stalled |= connection.is_stalled;
-            for (side, socket) in connection.sockets.iter().enumerate() {
-                if connection.has_stalled && socket.has_sent_fin && socket.state == SocketState::Closed {
-                    for message in self.messages.iter_mut().filter(|message| message.from == side) {
-                        message.is_reported |= message.is_written;
-                    }
-                }
-            }
         }
-    }
-
-    /// Records that one end learns an epoch of its peer.
-    fn record_epoch(&mut self, side: usize, epoch: u8) {
-        for connection in self.connections.values_mut() {
-            if connection.sockets[side].is_confirmed && connection.sockets[1 - side].epoch < epoch {
-                connection.sockets[side].is_outdated = true;
-            }
-        }
-    }
-
-    /// Returns the connections of the retired links of one end.
-    fn retired(&self, side: usize) -> Vec<u64> {
-        let links = self.ends[side].links.links.iter();
-        let retired = links.filter(|(_, link)| matches!(link.state, LinkState::Retired { .. }));
-        retired.map(|(&stream, _)| id_of(stream)).collect()
     }
 
     /// Checks a world in which no step is due.
     pub(super) fn check_rest(&self) {
         for (number, message) in self.messages.iter().enumerate() {
-            let is_settled = message.has_arrived || message.is_returned || message.is_reported;
-            assert!(is_settled, "no silent loss: message {number} is {message:?}");
-            assert!(
-                message.has_arrived || !self.is_lossless,
-                "a stall loses nothing: message {number} is lost"
-            );
+            let is_settled = message.has_arrived || message.is_refused || message.is_reported;
+            assert!(is_settled, "whoever has packets, dials: message {number} is {message:?}");
         }
         for (side, end) in self.ends.iter().enumerate() {
             let links = &end.links;
             let streams: Vec<_> = links.links.keys().collect();
             assert!(streams.is_empty(), "nothing at rest: {side} has {streams:?}");
-            assert!(links.members().is_empty(), "nothing at rest: {side} has a lane");
+            assert!(links.lanes.iter().next().is_none(), "nothing at rest: {side} has a lane");
             assert_eq!(
-                (links.lanes.queued.total(), links.incomplete),
+                (links.lanes.queued.total(), links.peers.unacked),
                 (0, 0),
                 "nothing at rest: {side} counts bytes"
             );
         }
     }
-}
-
-/// Returns the connection that a frame resumes.
-fn resumed_by(frame: &[u8]) -> Option<u64> {
-    LinkMessages::new(frame).find_map(|message| match message {
-        Ok(LinkMessage::Resume { link, .. }) => Some(link),
-        _ => None,
-    })
 }
 
 fn id_of(stream: StreamId) -> u64 {

@@ -7,6 +7,7 @@ use core::time::Duration;
 use swim_core::{Epoch, JoinStatus, MemberId};
 
 use crate::context::{Context, Discard, Moment};
+use crate::links::Tally;
 use crate::subscriptions::is_leaving;
 
 /// Time for which each loss is reported. After it, only messages to a member that still runs, or to none, are: callers have
@@ -106,7 +107,7 @@ impl Losses {
                 continue;
             }
             if lost.messages + lost.foreign > 0 {
-                let cause = "it cannot be reached, its connection broke, or the queue to it was full";
+                let cause = "it has failed or restarted, or the queue to it was full";
                 cx.discard(Discard::Undelivered, member, lost.messages + lost.foreign, &cause);
             }
             // Those of other members must not renew the time of an earlier loss.
@@ -125,6 +126,14 @@ impl Losses {
         if self.by_member.len() >= LOSSES_MAX {
             // Unknown members can invent any number of names.
             self.by_member.retain(|&member, _| cx.node.member_by_id(member).is_some());
+        }
+    }
+
+    /// Takes back the loss of messages that are in flight again, because their receiver has returned.
+    pub(in crate::talk) fn on_returned(&mut self, member: MemberId, in_flight: Tally) {
+        if let Some(loss) = self.by_member.get_mut(&member) {
+            loss.messages = loss.messages.saturating_sub(in_flight.messages);
+            loss.transient = loss.transient.saturating_sub(in_flight.transient);
         }
     }
 
@@ -174,6 +183,6 @@ impl Losses {
 }
 
 /// Returns whether a member leaves or has left, so that it expects nothing.
-pub(in crate::talk) fn is_excused(cx: &Context, member: MemberId) -> bool {
+pub(super) fn is_excused(cx: &Context, member: MemberId) -> bool {
     cx.node.member_by_id(member).is_some_and(|member| is_leaving(&member))
 }

@@ -19,9 +19,7 @@
 //!
 //! For the last member, a later write to the same channel, or to any key of the key-values, replaces the unconfirmed one.
 //!
-//! A relay confirms in place of the receiver. So a flush can succeed if the receiver has just crashed and is not suspected yet;
-//! the relay then counts and logs the loss. If the receiver was already suspected when the message was sent, the message counts
-//! as lost. A message that a flush has named at its timeout is named again by a later flush if it turns out to be lost.
+//! A forwarder confirms in place of its receivers. A message that a flush has named at its timeout is named again by a later flush if it turns out to be lost.
 
 mod goal;
 mod losses;
@@ -34,7 +32,7 @@ use core::time::Duration;
 use swim_core::{Instant, MemberId};
 
 pub(super) use self::goal::{Arrival, Goal};
-pub(super) use self::losses::{Losses, Lost, is_excused};
+pub(super) use self::losses::{Losses, Lost};
 pub(super) use self::stranded::OwnBroadcasts;
 use super::Talk;
 use crate::context::Ready;
@@ -104,8 +102,8 @@ impl Talk {
     /// Starts to wait until all that this member has sent or written so far has arrived, for at most `timeout`, up to
     /// 1 h. [`poll_flush`](Self::poll_flush) returns the result.
     ///
-    /// A message has arrived when its receiver has confirmed it, whether or not the program there has read it. One that
-    /// travels through another member has arrived when that member has it.
+    /// A message has arrived when its receiver has confirmed it, whether or not the program there has read it. One to
+    /// more than [`max_direct`](crate::TalkConfig::max_direct) members has arrived when the members that forward it have it.
     pub fn flush(&mut self, now: Instant, timeout: Duration) -> FlushId {
         self.begin(now);
         let id = self.cx.next_id();

@@ -95,7 +95,7 @@ impl Talk {
         }
         let arrival = self.arrival(&mut goal);
         let last_progress = if leaving.leave.needs_progress() {
-            self.awaited(goal).filter_map(|member| self.cx.links.last_progress(self.cx.now, member)).max()
+            self.awaited(goal).filter_map(|member| self.cx.links.last_progress(member)).max()
         } else {
             None
         };

@@ -299,14 +299,13 @@ fn members_that_each_list_only_themselves_get_no_grant() {
     assert!(world.error(1).starts_with("the lock voter m0 has"));
 }
 
-/// An earlier release treats the messages of locks in the same way: as those of an unknown topic.
 #[test]
 fn a_voter_without_locks_is_named() {
     let mut world = world_of(&[&settings([0], LEASE); 2]);
     world.host(0).opens_locks = false;
     world.restart(0);
     world.run(2 * LEASE);
-    assert!(world.error(1).ends_with("m0 is not set up as a voter or runs a release before 0.6"));
+    assert!(world.error(1).ends_with("m0 is not set up as a voter, or has another version of messaging"));
 }
 
 #[test]

@@ -42,7 +42,7 @@ fn judge_share(facts: &Facts<'_>, verdict: &mut Verdict) {
     let step = serve(worker);
     let mut waits = Vec::new();
     for handler in &history.handlers {
-        // Manual: "Calls to a named member or an owner queue at that member. So do calls with `run_to_end` or through a relay."
+        // Manual: "Calls to a named member or an owner queue at that member. So do calls with `run_to_end`."
         if let Job::Call(number) = handler.job
             && let call = &history.calls[number]
             && call.step.to.is_none()
@@ -422,7 +422,7 @@ impl Calling<'_> {
                 })
         } else {
             // Manual: "Running requests get 1 s to finish"
-            // Manual: "the member or connection failed after the request was sent"
+            // Manual: "the member has restarted, was declared dead, or could not be reached for 3 s after the request was sent"
             ending.is_empty() && lasting.iter().any(|inbox| self.known(inbox) <= call.began)
         };
         must_succeed.then_some(lasting)

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::history::{Flush, History, Job, Message, Place, Process, seconds};
-use crate::plan::{Fault, FaultKind, How, Member, Plan, To};
+use crate::plan::{Fault, FaultKind, Member, Plan};
 
 /// The limit of a send queue and of an inbox, and the window of backpressure, in bytes.
 const QUEUE: f64 = (4 << 20) as f64;
@@ -13,7 +13,7 @@ pub(super) const WINDOW: f64 = (1 << 20) as f64;
 const ALL_QUEUES: f64 = (64 << 20) as f64;
 /// More than the bytes that a message takes besides its text.
 pub(super) const OVERHEAD: f64 = 200.0;
-/// Seconds after a fault until dead connections have closed, and relays are given up.
+/// Seconds after a fault until dead connections have closed.
 const AFTERMATH: f64 = 75.0;
 /// Seconds within which a member that has started before its seed tries again.
 const JOIN_RETRY: f64 = 35.0;
@@ -262,31 +262,21 @@ impl Facts<'_> {
                 .all(|it| it.is_firewall() && (joined..first).contains(&seconds(it.at_ms)))
     }
 
-    /// Returns whether all processes except this one run until the end.
-    pub(super) fn do_others_stay(&self, process: usize) -> bool {
-        (0..self.history.processes.len()).all(|other| other == process || self.stays(other))
+    /// Returns whether a member that stays can relay from one process to another.
+    fn has_relay(&self, sender: usize, receiver: usize) -> bool {
+        let mut others = (0..self.history.processes.len()).filter(|&it| it != sender && it != receiver);
+        others.any(|it| self.stays(it) && !self.is_blocked(sender, it) && !self.is_blocked(it, receiver))
     }
 
-    /// Returns whether a member can relay from one process to another, and at most one that the sender may try cannot.
-    #[must_use]
-    pub fn has_relay(&self, sender: usize, receiver: usize) -> bool {
-        let others = (0..self.history.processes.len()).filter(|&it| it != sender && it != receiver);
-        let (mut blocked, relays): (Vec<usize>, Vec<usize>) =
-            others.partition(|&it| self.is_blocked(sender, it) || self.is_blocked(it, receiver));
-        // A sender that begins with a message to such a member knows that it reaches that one.
-        let first = self.history.messages.iter().find(|message| message.process == sender);
-        if let Some(Message { how: Some(How::Tell(Some(To::Named(name)))), began, .. }) = first
-            && relays.iter().any(|&relay| self.name(relay) == name)
-            && self.history.messages.iter().all(|it| it.process != sender || it.began < began + 30.0)
-        {
-            blocked.retain(|&it| !self.is_blocked(sender, it));
-        }
-        // That one passes the messages on to any other member, which it has to reach.
-        let reaches_all = |&member: &usize| {
-            let mut others = (0..self.history.processes.len()).filter(|&it| it != sender && it != receiver);
-            others.all(|other| !self.is_blocked(member, other))
+    /// Returns whether two processes have had a path at all times, although their connections may have failed.
+    pub(super) fn has_path(&self, one: usize, other: usize) -> bool {
+        let ends_only_connections = |fault: &Fault| {
+            matches!(fault.kind, Some(FaultKind::Reset | FaultKind::BlackHole | FaultKind::Firewall(_)))
         };
-        !relays.is_empty() && blocked.len() <= 1 && blocked.iter().all(reaches_all)
+        self.is_connected(one, other)
+            || self.plan.faults.iter().all(ends_only_connections)
+                && !self.has_death(one, other)
+                && (!self.is_blocked(one, other) || self.has_relay(one, other))
     }
 }
 
@@ -356,9 +346,8 @@ impl Facts<'_> {
         let fetched = keys.map(f64::from).sum::<f64>() + history.bytes_broadcast();
 
         let mut backlogs = BTreeMap::from([(Sent::Fetched, fetched)]);
-        // Manual: "A relay or forwarder drops what exceeds its own send queue"
         if self.has_firewall() {
-            // Queues do not drain during a dial, and that of a relay has the copies of all senders, or for all receivers.
+            // Queues do not drain without a path.
             let messages = history.messages.iter().filter(|it| counts(it)).map(|it| it.bytes);
             let all = messages.chain(history.calls.iter().map(|call| call.step.bytes));
             let bytes = fetched + all.map(|bytes| f64::from(bytes) + OVERHEAD).sum::<f64>();

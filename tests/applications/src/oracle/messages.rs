@@ -189,7 +189,7 @@ impl Reading<'_> {
             if reported >= least && unreadable.is_empty() {
                 self.judge_lossless(sender, &owed, &delivered, verdict);
             }
-            self.judge_relays(sender, &owed, &delivered, verdict);
+            self.judge_forwarders(sender, &owed, &delivered, verdict);
         }
 
         // A service has one counter for all senders.
@@ -236,8 +236,14 @@ impl Reading<'_> {
         }
     }
 
-    /// Demands that the counters cover the messages that a relay has acknowledged, and that an inbox with room lacks.
-    fn judge_relays(&self, sender: &str, owed: &[usize], delivered: &BTreeSet<usize>, verdict: &mut Verdict) {
+    /// Demands that the counters cover the messages that a forwarder has acknowledged, and that an inbox with room lacks.
+    fn judge_forwarders(
+        &self,
+        sender: &str,
+        owed: &[usize],
+        delivered: &BTreeSet<usize>,
+        verdict: &mut Verdict,
+    ) {
         let (facts, processes) = (self.facts, &self.facts.history.processes);
         // Only a last view has counters.
         if !facts.has_only_firewalls()
@@ -252,7 +258,7 @@ impl Reading<'_> {
                 && facts.confirmation_of(*number).is_some()
         };
         let lost: Vec<usize> = owed.iter().copied().filter(is_lost).collect();
-        // Manual: "A relay or forwarder drops what exceeds its own send queue, and counts it in `messages_lost`."
+        // Manual: "A forwarder drops what exceeds its own send queue, and counts it in `messages_lost`."
         let views = processes.iter().filter_map(|process| process.last_view.as_ref());
         let counted: u64 = views.map(|view| view.counters["messages_lost"]).sum();
         verdict.demand(Law::Counted, lost.len() as u64 <= counted, || {
@@ -275,19 +281,14 @@ impl Reading<'_> {
                 continue;
             }
             // Manual: "With `SubscribeOptions::coalesce`, a message takes the place of an unread one from the same sender and topic."
-            // Manual: "A message can be overtaken if its connection breaks or it is relayed."
             // Manual: "A new subscription that combines already subscribed topics is ordered only after the sender's backlog has
             // drained"
-            // Manual: "The same holds if its topic has over 64 receivers and the other topic has different ones."
-            let is_by_topic = facts.has_forwarders()
-                || coalesces
-                || !facts.is_connected(message.process, self.inbox.process)
-                || self.has_twin();
+            // Manual: "A message can be overtaken if its topic has over 64 receivers and the other topic has different ones."
+            let is_by_topic = facts.has_forwarders() || coalesces || self.has_twin();
             // Manual: "Broadcasts and calls are not ordered relative to `tell` and `publish`."
             // Manual: "`publish` and a `tell` to selected members can overtake each other on one topic, with `coalesce` or over 64
             // subscribers."
-            let is_relayed = facts.is_blocked(message.process, self.inbox.process);
-            let is_selected = (coalesces || facts.has_forwarders() || is_relayed) && message.is_selected();
+            let is_selected = (coalesces || facts.has_forwarders()) && message.is_selected();
             // Manual: "A forwarded message can also be overtaken by a `tell` to one member, or overtake it."
             let route = (is_selected, self.is_forwarded(message));
             let series = (message.is_broadcast(), route, is_by_topic.then_some(&message.topic));
@@ -471,17 +472,13 @@ impl Reading<'_> {
         if facts.is_calm_until(arrived) {
             return true;
         }
-        if facts.is_blocked(sender, receiver) {
-            // Manual: "It confirms only the next hop, so a message can still be lost with its relay or forwarder"
-            if !facts.has_only_firewalls() || !facts.do_others_stay(sender) {
-                return false;
-            }
-            // Manual: "After a timeout, the error names each member with unacknowledged data."
-            let can_report = facts.has_left_after_faults(sender)
-                || facts.stays(sender) && facts.has_relay(sender, receiver);
-            if confirmation.is_none() && !can_report {
-                return false;
-            }
+        // Manual: "Without any path, messages stay queued for as long as their receiver is alive"
+        if facts.is_blocked(sender, receiver)
+            && confirmation.is_none()
+            && !facts.has_path(sender, receiver)
+            && !facts.has_left_after_faults(sender)
+        {
+            return false;
         }
         if message.is_broadcast() {
             // Manual: "reaches all members, including those that were partitioned for up to ten minutes"
@@ -565,12 +562,8 @@ impl Reading<'_> {
         if message.is_broadcast() {
             return self.facts.is_retained(message);
         }
-        // Manual: "a connection is reset, as by a firewall that has forgotten it | messages in flight are lost"
-        let is_connected = facts.is_connected(message.process, self.inbox.process) && !message.is_joining;
-        // Manual: "no connection can be opened for 10 s | another member *relays* the messages"
-        let is_relayed = facts.has_only_firewalls() && facts.has_relay(message.process, self.inbox.process);
-        if !is_connected
-            && !is_relayed
+        // Manual: "between two processes that run, a failed connection loses, repeats and reorders no message"
+        if (message.is_joining || !facts.has_path(message.process, self.inbox.process))
             && !facts.is_calm_until(self.arrival(message, message.accepted().unwrap_or(message.began)))
         {
             return false;
@@ -578,11 +571,6 @@ impl Reading<'_> {
         // Manual: "`tell` returns `Full`; subscribers get `Missed`; responses wait"
         let own = f64::from(message.bytes) + OVERHEAD;
         match self.holds_back(message) {
-            // Manual: "A relay or forwarder drops what exceeds its own send queue"
-            true if facts.is_blocked(message.process, self.inbox.process) => {
-                let senders: BTreeSet<usize> = facts.history.messages.iter().map(|it| it.process).collect();
-                backlog + senders.len() as f64 * (WINDOW + own) <= facts.queue_limit()
-            }
             true => {
                 backlog + WINDOW + own.min(WINDOW) <= facts.queue_limit()
                     && facts.fits_all_queues(own + WINDOW)

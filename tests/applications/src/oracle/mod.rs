@@ -42,7 +42,7 @@ laws! {
     Accounted: "Each message is delivered, reported as missed, or reported to its sender.",
     TrueMissed: "`Missed` counts only messages that were lost.",
     Lossless: "Without a fault, nothing is lost under backpressure or within the limits.",
-    Counted: "A relay counts the messages that it drops.",
+    Counted: "A forwarder counts the messages that it drops.",
     Readable: "A value of a compatible type is readable.",
     Order: "The messages of a sender keep their order, across its restarts.",
     AtMostOnce: "A handler starts at most once, unless the call is idempotent.",
@@ -154,7 +154,7 @@ fn judge_flushes(facts: &Facts<'_>, verdict: &mut Verdict) {
         if must_succeed(facts, flush) {
             verdict.demand(Law::Flushed, result.is_ok(), violation);
         } else if has_no_data(facts, flush.process) {
-            // Manual: "It also waits for messages that it relays."
+            // Manual: "It also waits for messages that it forwards."
             // Manual: "The member flushes for up to 8 s, but gives up after 4 s without progress."
             let has_timed_out = at - flush.began >= flush.timeout.min(4.0) - 0.001;
             verdict.demand(Law::OwnLoss, result.is_ok() || has_timed_out, violation);
@@ -162,7 +162,7 @@ fn judge_flushes(facts: &Facts<'_>, verdict: &mut Verdict) {
     }
 }
 
-/// Returns whether the program of a process neither sends nor writes, so that it can only relay.
+/// Returns whether the program of a process neither sends nor writes, so that it can only forward.
 fn has_no_data(facts: &Facts<'_>, process: usize) -> bool {
     let mut steps = facts.member(facts.name(process)).steps.iter();
     steps.all(|step| matches!(step, Step::Sleep(_) | Step::Joined | Step::Subscribe(_) | Step::Flush(_)))

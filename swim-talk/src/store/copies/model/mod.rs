@@ -47,8 +47,8 @@ fn the_rules_hold_while_copies_are_pruned_banned_and_evicted() {
 }
 
 #[test]
-fn the_rules_hold_beside_a_member_of_0_4() {
-    check(Bounds { runs: 2, writes: 1, has_old_member: true, ..Bounds::default() });
+fn the_rules_hold_for_values_of_unknown_provenance() {
+    check(Bounds { runs: 2, writes: 1, has_unknown_provenance: true, ..Bounds::default() });
 }
 
 #[test]

@@ -24,8 +24,8 @@ pub(super) struct Bounds {
     /// Number of writes in each run.
     pub(super) writes: u64,
     pub(super) keep: Option<Duration>,
-    /// Whether a member of 0.4 passes values on, which it does without their provenance.
-    pub(super) has_old_member: bool,
+    /// Whether a member passes values on without knowing their provenance.
+    pub(super) has_unknown_provenance: bool,
     /// Whether a member forges a version that the owner has not reached.
     pub(super) has_forger: bool,
     /// Whether copies are pruned, banned and evicted.
@@ -160,7 +160,7 @@ impl Checker {
         for to in history.versions() {
             let provenance = Provenance { epoch: RunEpoch::new(to.run), age: None };
             events.extend((0..to.number).map(|from| Event::Update(Message { from, to, provenance })));
-            if self.bounds.has_old_member {
+            if self.bounds.has_unknown_provenance {
                 events.push(Event::Update(Message { from: 0, to, provenance: Provenance::default() }));
             }
         }

@@ -1,14 +1,13 @@
-//! Extensions of a message, disguised as its parent topics.
+//! Extensions of a message, which travel among its parent topics.
 //!
-//! The first release fixed the headers, and the only room that it left is the list of parent topics. A member takes an id that it
-//! does not know for a topic without subscribers, and forwards it. So each later field is an id that no hash of a topic is
+//! A member takes an id that it does not know for a topic without subscribers. So each extension is an id that no hash of a topic is
 //! likely to equal:
 //!
 //! | id | says | recognised by |
 //! |---|---|---|
 //! | [`TOLD`] | a message to all subscribers may run a handler | its value |
 //! | [`TopicId::with_any_format`] | the caller reads a response in another format | its value |
-//! | [`RUNS_TO_END`] | a request stays open after its link has broken | its value, in the last place |
+//! | [`RUNS_TO_END`] | a request stays open after its caller is gone | its value, in the last place |
 //! | [`LateBinding`] | a request may be returned | a mark, in the last place |
 //! | [`Payload::to_member`] | the number of a message to one member | the count 0 in the header; it has the last place |
 //! | [`Payload::with_earlier_count`] | how many messages of the series were sent to this reader before | a check with the topic |
@@ -57,15 +56,14 @@ impl LateBinding {
 impl Payload {
     /// Creates a message to one member.
     pub(crate) fn to_member(topic: &TopicId, name: &str, SeqNo { epoch, count }: SeqNo, body: Bytes) -> Self {
-        // Earlier releases read `number` as that of a message to all subscribers. So the count is one more id, which
-        // they take for a parent topic without subscribers, and `number` only says that it is there.
+        // `number` is that of a message to all subscribers. So the count is one more id, and `number` only says that it is there.
         let marker = SeqNo { epoch: epoch.wrapping_add(1), count: 0 };
         let ids: Vec<TopicKey> = names::with_parents(topic, name).chain([!count]).collect();
         Self::to_subscribers(topic.raw(), &ids, marker, body)
     }
 
     /// Returns a copy for a reader that may not have received the `earlier` messages of the series, so that it counts
-    /// them as missed. It must not travel separately, because a relay can deliver one message and lose another.
+    /// them as missed.
     pub(crate) fn with_earlier_count(&self, earlier: u64, reader: Epoch) -> Self {
         let earlier = u32::try_from(earlier).unwrap_or(u32::MAX);
         self.with_id(earlier_id(self.topic, SeqNo::new(reader, 0).epoch, earlier))
@@ -126,8 +124,7 @@ impl Received {
         Some(SeqNo { count: number.count.checked_sub(distance.max(1))?, ..number })
     }
 
-    /// Returns the intent of a [`Header::Tell`]. Earlier releases mark none, so all that they send to all subscribers counts
-    /// as published.
+    /// Returns the intent of a [`Header::Tell`].
     pub(crate) fn intent(&self) -> Intent {
         let is_to_all = matches!(self.header, Header::Tell { number: SeqNo { count: 1.., .. }, .. });
         if is_to_all && self.parents().all(|id| id != TOLD) { Intent::Publish } else { Intent::Tell }
