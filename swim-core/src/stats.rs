@@ -259,7 +259,7 @@ pub struct Load {
     pub deadlines: usize,
 }
 
-/// Histogram of round-trip times.
+/// Histogram of times, such as round trips.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Histogram {
     /// Number of times in each bucket; the last one is for times above all bounds.
@@ -308,7 +308,8 @@ impl Histogram {
         self.sum
     }
 
-    pub(crate) fn add(&mut self, time: Duration) {
+    /// Counts one time.
+    pub fn add(&mut self, time: Duration) {
         let count = &mut self.counts[Self::BOUNDS.partition_point(|bound| *bound < time)];
         *count = count.saturating_add(1);
         self.sum = self.sum.saturating_add(time);

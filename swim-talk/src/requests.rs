@@ -38,6 +38,8 @@ pub(crate) struct OpenRequest {
     pub(crate) topic: TopicId,
     pub(crate) schema: Option<SenderSchema>,
     pub(crate) body: Bytes,
+    /// For a message, the start of its handler.
+    pub(crate) received: Instant,
     pub(crate) deadline: Instant,
     pub(crate) trace: Option<TraceContext>,
     pub(crate) inbox: u64,
@@ -46,8 +48,8 @@ pub(crate) struct OpenRequest {
     /// Set while the response waits for room in a queue.
     pub(crate) has_response: bool,
     pub(crate) parts: SentParts,
-    /// Set if the caller accepts that the request is returned.
-    pub(crate) late: Option<Late>,
+    /// Set if the caller accepts that the request is returned, after this time in the queue.
+    pub(crate) patience: Option<Duration>,
     pub(crate) attachment: Attachment,
 }
 
@@ -60,12 +62,6 @@ pub(crate) enum Attachment {
     Detachable,
     /// Its caller is gone. The request runs until its deadline, and its replies are dropped.
     Detached,
-}
-
-#[derive(Clone, Copy)]
-pub(crate) struct Late {
-    pub(crate) received: Instant,
-    pub(crate) patience: Duration,
 }
 
 impl Requests {

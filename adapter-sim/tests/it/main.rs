@@ -9,6 +9,7 @@ mod handles;
 mod host;
 mod joins;
 mod long_messages;
+mod metrics;
 mod net;
 mod programs;
 mod receivers;

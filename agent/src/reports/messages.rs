@@ -17,6 +17,7 @@ use serf_rpc::LogLevel;
 use smol::future::yield_now;
 use swim_core::{Instant, MemberId, Name};
 use swim_talk::internal::SubscribeInternals as _;
+use swim_talk::internal::TalkInternals as _;
 use swim_talk::{
     CallError, CallErrorKind, CallEvent, CallId, CallOptions, Delivery, FormatName, InboxId, Message,
     OwnedDest, Raw, RawResponse, RequestId, ResponseError, Stamp, SubscribeOptions, Talk, TopicId,
@@ -123,6 +124,9 @@ impl Messages {
         let rules = SubscribeOptions::new().max_active(ACTIVE_MAX);
         match messages.handle.with(|talk, now| talk.open(now, &topics, rules)) {
             Ok(inbox) => {
+                for name in [EVENTS, QUERIES] {
+                    messages.handle.with(|talk, _| talk.name_inbox(inbox, name));
+                }
                 let reader = messages.clone();
                 tasks::spawn(async move { reader.read(inbox).await }).detach();
             }

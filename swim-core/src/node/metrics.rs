@@ -1,6 +1,7 @@
 //! Metrics of a member, in the text format of Prometheus.
 
-use alloc::string::String;
+use alloc::format;
+use alloc::string::{String, ToString as _};
 use core::fmt::{Display, Write as _};
 
 use swim_codec::{Name, State};
@@ -68,27 +69,54 @@ impl Metrics {
         };
         self.begin(name, kind, help);
         for (labels, sample) in samples {
-            self.0.push_str(name);
-            let mut before = '{';
-            for (label, value) in labels {
-                let escaped = value.as_ref().replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n");
-                let _ = write!(self.0, "{before}{label}=\"{escaped}\"");
-                before = ',';
-            }
-            self.0.push_str(if before == ',' { "} " } else { " " });
-            let _ = writeln!(self.0, "{sample}");
+            self.sample(name, labels, sample);
         }
     }
 
-    /// Adds a histogram of round-trip times.
+    /// Adds a histogram of times.
     pub fn histogram(&mut self, name: &str, help: &str, histogram: &Histogram) {
         self.begin(name, "histogram", help);
-        for (bound, count) in histogram.buckets() {
-            let _ = writeln!(self.0, "{name}_bucket{{le=\"{}\"}} {count}", bound.as_secs_f64());
+        self.buckets(name, None, histogram);
+    }
+
+    /// Adds a histogram of times for each value of a label.
+    pub fn histograms<'h>(
+        &mut self,
+        name: &str,
+        help: &str,
+        label: &str,
+        histograms: impl IntoIterator<Item = (&'h str, &'h Histogram)>,
+    ) {
+        self.begin(name, "histogram", help);
+        for (value, histogram) in histograms {
+            self.buckets(name, Some((label, value)), histogram);
         }
-        let (count, sum) = (histogram.count(), histogram.sum().as_secs_f64());
-        let _ =
-            write!(self.0, "{name}_bucket{{le=\"+Inf\"}} {count}\n{name}_sum {sum}\n{name}_count {count}\n");
+    }
+
+    fn buckets(&mut self, name: &str, label: Option<(&str, &str)>, histogram: &Histogram) {
+        let bounds = histogram.buckets().map(|(bound, count)| (bound.as_secs_f64().to_string(), count));
+        for (bound, count) in bounds.chain([("+Inf".to_string(), histogram.count())]) {
+            self.sample(&format!("{name}_bucket"), label.into_iter().chain([("le", bound.as_str())]), count);
+        }
+        self.sample(&format!("{name}_sum"), label, histogram.sum().as_secs_f64());
+        self.sample(&format!("{name}_count"), label, histogram.count());
+    }
+
+    fn sample<'l>(
+        &mut self,
+        name: &str,
+        labels: impl IntoIterator<Item = (&'l str, impl AsRef<str>)>,
+        sample: impl Display,
+    ) {
+        self.0.push_str(name);
+        let mut before = '{';
+        for (label, value) in labels {
+            let escaped = value.as_ref().replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n");
+            let _ = write!(self.0, "{before}{label}=\"{escaped}\"");
+            before = ',';
+        }
+        self.0.push_str(if before == ',' { "} " } else { " " });
+        let _ = writeln!(self.0, "{sample}");
     }
 
     fn begin(&mut self, name: &str, kind: &str, help: &str) {

@@ -18,6 +18,7 @@ use swim_core::{Instant, MemberId};
 
 use super::ledger::Ledger;
 use super::losses::{Loss, Losses, Place};
+use super::metrics::Total;
 use super::process::Position;
 use super::series::Arrival;
 use super::{Incoming, Source, SubscribeOptions, WhenFull};
@@ -45,11 +46,12 @@ pub(super) struct MessageQueue {
     last_order: u64,
     pub(super) ledger: Ledger,
     losses: Losses,
+    pub(super) missed: Total,
 }
 
 budgets!(MessageQueue {
     returns: [items, used, oversized, jobs, ledger, losses],
-    stays: [options, window, last_order]
+    stays: [options, window, last_order, missed]
 });
 
 #[cfg_attr(test, derive(Clone, Debug))]
@@ -80,6 +82,7 @@ impl MessageQueue {
             last_order: 0,
             ledger: Ledger::new(topics),
             losses: Losses::default(),
+            missed: Total::default(),
         }
     }
 
@@ -138,7 +141,7 @@ impl MessageQueue {
     /// Handles the last number that a sender has used. Returns whether it shows a loss.
     pub(super) fn on_last_seq_no(&mut self, now: Instant, source: Source, last: Position) -> bool {
         let Some((count @ 1.., subscribed)) = self.ledger.on_last(now, source, last) else { return false };
-        self.losses.add(source, Loss { count, subscribed }, Place::Back(self.last_order));
+        self.report(source, Loss { count, subscribed }, Place::Back(self.last_order));
         true
     }
 
@@ -151,7 +154,12 @@ impl MessageQueue {
     #[cold]
     fn discard(&mut self, source: Source, parents: &[u8], count: u64, place: Place) {
         let subscribed = self.ledger.subscribed(source, parents);
-        self.losses.add(source, Loss { count, subscribed }, place);
+        self.report(source, Loss { count, subscribed }, place);
+    }
+
+    fn report(&mut self, source: Source, loss: Loss, place: Place) {
+        self.missed.0 = self.missed.0.saturating_add(loss.count);
+        self.losses.add(source, loss, place);
     }
 
     fn enqueue(&mut self, message: Incoming) {
@@ -312,6 +320,10 @@ impl MessageQueue {
         if self.has_window(message) {
             self.ledger.on_dequeued(message);
         }
+    }
+
+    pub(super) fn count(&self) -> usize {
+        self.used.items
     }
 
     /// Returns the number of messages that wait for a slot.

@@ -16,6 +16,7 @@ use crate::topic::{TopicId, TopicKey};
 mod ledger;
 mod losses;
 mod messages;
+mod metrics;
 mod options;
 mod process;
 mod queue;

@@ -5,7 +5,7 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use swim_core::{Instant, MemberId};
+use swim_core::{Histogram, Instant, MemberId};
 
 use super::messages::{MessageQueue, Room};
 use super::options::{Jobs, Reader};
@@ -47,6 +47,10 @@ pub(crate) struct InboxQueue {
     pub(super) is_awaited: bool,
     /// Set once a typed service has ignored a published message.
     pub(crate) has_ignored_published: bool,
+    /// Number of messages and requests that the program has taken.
+    pub(super) handled: u64,
+    /// Of the requests whose handlers have ended.
+    pub(crate) latency: Histogram,
 }
 
 budgets!(InboxQueue {
@@ -60,7 +64,9 @@ budgets!(InboxQueue {
         no_jobs_until,
         last_periodic_reads,
         is_awaited,
-        has_ignored_published
+        has_ignored_published,
+        handled,
+        latency
     ]
 });
 
@@ -83,6 +89,8 @@ impl InboxQueue {
             last_periodic_reads: Instant::ZERO,
             is_awaited: true,
             has_ignored_published: false,
+            handled: 0,
+            latency: Histogram::default(),
         }
     }
 
@@ -97,6 +105,19 @@ impl InboxQueue {
             names => names.iter().map(|name| format!("{name:?}")).collect(),
         };
         names.join(" or ")
+    }
+
+    /// Returns its topics as the value of a label.
+    pub(super) fn label(&self) -> String {
+        if !self.names.is_empty() {
+            return self.names.join(",");
+        }
+        self.topics.iter().map(|topic| format!("{:016x}", topic.raw())).collect::<Vec<_>>().join(",")
+    }
+
+    /// Returns the number of queued messages and requests.
+    pub(super) fn depth(&self) -> u64 {
+        (self.messages.count() + self.room_of_requests().items) as u64
     }
 
     /// Returns whether it is a typed service, and the message runs no handler.
@@ -291,6 +312,7 @@ impl InboxQueue {
                 let message = requests.start(id)?;
                 self.bytes -= ITEM_OVERHEAD + message.body().len();
                 self.on_started(now, message.from());
+                self.handled += 1;
                 Some(Delivery::Message(message))
             }
             (_, Some(_)) => self.next_message(false).map(|(delivery, _)| delivery),
@@ -347,6 +369,7 @@ impl InboxQueue {
     fn next_message(&mut self, with_run: bool) -> Option<(Delivery, Run)> {
         let Incoming { source, is_proven, parents, schema, stamp, body, run, .. } =
             self.messages.next_message(with_run)?;
+        self.handled += 1 + run.len() as u64;
         let topic = TopicId::received(source.topic, decode_topics(&parents));
         let topic_name = names::find(source.topic, &parents);
         let from = source.from;

@@ -22,7 +22,7 @@ use crate::context::{Context, Ready};
 use crate::header::{Header, LateBinding, Payload};
 use crate::inbox::InboxQueue;
 use crate::links::Lane;
-use crate::requests::{Late, OpenRequest};
+use crate::requests::OpenRequest;
 use crate::stats::count;
 use crate::topic::TopicKey;
 
@@ -104,7 +104,7 @@ impl Callers {
 
     /// Records the time of a request whose slot has become free.
     pub(super) fn record_job(&self, now: Instant, queue: &mut InboxQueue, request: &OpenRequest) {
-        let Some(Late { received, patience }) = request.late else { return };
+        let &OpenRequest { received, patience: Some(patience), .. } = request else { return };
         // The caller cancels it at about that time.
         let has_expired = request.deadline <= now + patience / 2;
         let allowed = request.deadline.since(received);
@@ -207,7 +207,7 @@ impl Responder {
         }
         let mut overdue = Vec::new();
         for (id, request) in self.requests.queued() {
-            let (Some(call), Some(Late { received, patience })) = (request.call, request.late) else {
+            let &OpenRequest { call: Some(call), received, patience: Some(patience), .. } = request else {
                 continue;
             };
             let is_busy = |queue: &mut InboxQueue| !queue.can_start() || !queue.may_start(request.from);
@@ -276,19 +276,20 @@ impl Responder {
         let first = line.waiting[at];
         let next = queue.first_request(&self.requests).and_then(|id| Some((id, self.requests.get(id)?)));
         // The request that this caller has sent ahead keeps its place, and so does one that cannot be returned in its turn.
-        let is_behind = next.is_some_and(|(id, next)| match next.late {
+        let is_behind = next.is_some_and(|(id, next)| match next.patience {
             Some(_) => next.peer == first.caller.0,
-            None => id < first.since && ended.late.is_some(),
+            None => id < first.since && ended.patience.is_some(),
         });
         // An offered request goes to the front of the queue, so a told job would never start while callers wait.
-        let is_turn_of_job = ended.late.is_some() && queue.count_jobs() > 0 && queue.no_jobs_until <= cx.now;
+        let is_turn_of_job =
+            ended.patience.is_some() && queue.count_jobs() > 0 && queue.no_jobs_until <= cx.now;
         if is_behind || is_turn_of_job {
             return;
         }
         let keeps_slot = cx.now.since(queue.last_start()) > first.patience;
         let (caller, total) = ((ended.peer, ended.topic.raw()), queue.slots_per_member());
-        if let Some(Late { received, patience, .. }) = ended.late
-            && cx.now.since(received) > patience / 2
+        if let Some(patience) = ended.patience
+            && cx.now.since(ended.received) > patience / 2
             && caller != first.caller
         {
             send_slots(cx, caller, 0, total);

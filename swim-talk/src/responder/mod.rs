@@ -22,7 +22,7 @@ use crate::header::{Cargo, Header, Payload, Received, STORE_TOPIC};
 use crate::links::{Lane, lane_for};
 use crate::message::{Delivery, InboxId, Loss, Message, RequestId, TraceContext};
 use crate::parts::{SentParts, part_size};
-use crate::requests::{Attachment, Late, OpenRequest, Requests};
+use crate::requests::{Attachment, OpenRequest, Requests};
 use crate::stats::count;
 use crate::topic::{TopicId, TopicKey};
 
@@ -135,13 +135,14 @@ impl Responder {
             topic,
             schema,
             body: Bytes::new(),
+            received: cx.now,
             deadline: cx.now + TIMEOUT_MAX,
             trace: None,
             inbox,
             is_active: false,
             has_response: false,
             parts: SentParts::default(),
-            late: None,
+            patience: None,
             attachment: Attachment::Attached,
         };
         self.requests.add(id, open);
@@ -458,13 +459,14 @@ impl Responder {
             topic: TopicId::received(topic, received.parents()),
             schema,
             body: received.body.clone(),
+            received: now,
             deadline,
             trace,
             inbox,
             is_active: false,
             has_response: false,
             parts: SentParts::default(),
-            late: terms.map(|terms| Late { received: now, patience: terms.patience }),
+            patience: terms.map(|terms| terms.patience),
             attachment: if received.runs_to_end() { Attachment::Detachable } else { Attachment::Attached },
         };
         self.requests.add(id, request);
@@ -582,6 +584,7 @@ impl Responder {
         if !request.is_active {
             inbox.on_cancelled(request.body.len(), &self.requests);
         } else {
+            inbox.latency.add(cx.now.since(request.received));
             self.callers.record_job(cx.now, inbox, request);
             if inbox.on_answered(request.from) {
                 cx.ready.push(Ready::Inbox(request.inbox));

@@ -504,6 +504,7 @@ impl Membership for Talk {
         ] {
             metrics.one(name, MetricKind::Gauge, help, value);
         }
+        self.cx.inboxes.add_metrics(metrics);
         self.add_lock_metrics(metrics);
         if let Some(usage) = self.store_usage() {
             let bytes =
