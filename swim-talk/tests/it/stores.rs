@@ -283,7 +283,8 @@ type Change<'a> = (u64, &'a str, Option<&'a [u8]>);
 fn update(cluster: &Cluster<App>, (from, to): (u64, u64), is_last: bool, changes: &[Change<'_>]) -> Bytes {
     let register = cluster.app(NodeId(0)).talk.node().local().register("talk/store").unwrap();
     let run = u64::from_be_bytes(register[..8].try_into().unwrap());
-    postcard::to_vec(&(*id(0).as_bytes(), run, from, to, is_last, changes)).unwrap().into()
+    let empty_trailer = [0_u8; 4];
+    postcard::to_vec(&(*id(0).as_bytes(), run, from, to, is_last, changes, empty_trailer)).unwrap().into()
 }
 
 fn rejected(cluster: &Cluster<App>, node: NodeId) -> u64 {

@@ -32,8 +32,8 @@ const LAYOUTS: [&str; 21] = [
     "t*",
     "tnnnbp",
 ];
-/// A part of an update of key-values with two changes, and a request for updates with two versions.
-const STORE_LAYOUTS: [&str; 2] = ["mnnnb2nk1snk0", "2m1nnm0b"];
+/// A part of an update of key-values with two changes and an empty trailer, and a request for updates with two versions.
+const STORE_LAYOUTS: [&str; 2] = ["mnnnb2nk1snk00000", "2m1nnm0b"];
 const STORE: TopicId = TopicId::new("talk/store", "1");
 
 /// Lets a forger send messages to a member.

@@ -170,7 +170,7 @@ fn has_no_data(facts: &Facts<'_>, process: usize) -> bool {
 
 fn must_succeed(facts: &Facts<'_>, flush: &Flush) -> bool {
     let history = facts.history;
-    // Manual: "A flush fails once for messages that were lost since the previous flush, as in a full queue or a broken connection."
+    // Manual: "A flush fails once for messages that were lost since the previous flush, as in a full queue or at a restart of their receiver."
     let end = flush.began + flush.timeout;
     let has_crashed = |process: &Process| process.has_crashed && process.ending < Some(end);
     if !facts.is_calm_until(end) || history.processes.iter().any(has_crashed) {
@@ -189,7 +189,7 @@ fn must_succeed(facts: &Facts<'_>, flush: &Flush) -> bool {
     if joined > flush.began && !facts.joins_at_once(flush.process) {
         return false;
     }
-    // Manual: "an unreachable member, or no receiver for a message sent before the join"
+    // Manual: "or no receiver for a message sent before the join"
     let mut early =
         history.messages.iter().filter(|message| message.process == flush.process && message.is_joining);
     if early.any(|message| matches!(&message.how, Some(How::Tell(to)) if !is_many(to.as_ref()))) {
