@@ -141,7 +141,7 @@ impl Message {
     }
 }
 
-/// Items that [`Talk::take_deliveries`](crate::Talk::take_deliveries) has taken from an inbox, oldest first.
+/// Items that were taken from an inbox together, oldest first.
 #[derive(Debug, Default)]
 pub struct Deliveries {
     /// Each message with the bodies of those that follow it, and are equal otherwise.

@@ -80,7 +80,7 @@ pub struct AcceptedLink {
     pub from: Option<Addr>,
     /// Body of the first frame, see [`LinkMessages`].
     pub opening: Vec<u8>,
-    /// Bytes after the first frame. Pass them to [`Node::read_link`] before any other input.
+    /// Bytes after the first frame. Pass them to `read_link` before any other input.
     pub rest: Vec<u8>,
 }
 
