@@ -105,7 +105,7 @@ fn the_only_one_of_six_relays_that_reaches_the_receiver_is_found() {
 #[test]
 fn a_relay_that_crashes_is_replaced() {
     longest_call(5, |cluster, nodes, step| match step {
-        0 => block(cluster, &nodes[1..2], &nodes[2..3]),
+        20 => block(cluster, &nodes[1..2], &nodes[2..3]),
         100 => drop(cluster.crash(busiest_relay(cluster))),
         _ => {}
     });
