@@ -23,8 +23,8 @@ use crate::{Error, Handle, WeakHandle};
 /// All methods for messages and calls are typed: the [`Topic`] determines the types and their encoding. For bytes, use
 /// a topic with the format [`Raw`](swim_talk::Raw).
 impl Handle<Talk> {
-    /// Sends a message to all subscribers of the topic. Blocks until the join, and while a subscriber that applies
-    /// [backpressure](swim_talk::WhenFull::Wait) has a full inbox. Returns the number of receivers, which can be 0.
+    /// Sends a message to all subscribers of the topic. Blocks until the join, and while a subscriber
+    /// [has no room](swim_talk::WhenFull). Returns the number of subscribers, which can be 0.
     ///
     /// # Errors
     ///
@@ -48,11 +48,25 @@ impl Handle<Talk> {
         self.inner().subscribe(topics, rules).map(Subscription)
     }
 
-    /// Sends a message without a response. Returns the number of receivers, which can be 0.
+    /// Like [`tell`](Self::tell), but blocks until the join, and while a receiver [has no room](swim_talk::WhenFull).
     ///
     /// # Errors
     ///
-    /// [`SendError`], if the message cannot be queued.
+    /// [`SendError`], but never [`Full`](SendError::Full).
+    pub fn send<Q, A, F: Format<Q>>(
+        &self,
+        to: Dest<'_>,
+        topic: &Topic<Q, A, F>,
+        value: &Q,
+    ) -> Result<usize, SendError> {
+        block_on(self.inner().send(to, topic, value))
+    }
+
+    /// Sends a message without a response. Returns the number of receivers, which can be 0. It never blocks.
+    ///
+    /// # Errors
+    ///
+    /// [`SendError`], if the message cannot be queued, such as [`Full`](SendError::Full) while a receiver has no room.
     pub fn tell<Q, A, F: Format<Q>>(
         &self,
         to: Dest<'_>,

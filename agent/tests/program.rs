@@ -6,9 +6,13 @@
 use std::ffi::OsStr;
 use std::fs;
 use std::io::{BufRead, BufReader};
+use std::net::SocketAddr;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
+
+use serde_json::{Value, json};
+use swim_core::Keyring;
 
 const SWIM: &str = env!("CARGO_BIN_EXE_swim");
 
@@ -125,6 +129,37 @@ fn a_line_has_its_date_unless_a_journal_adds_it() {
     );
     let line = first_line("JOURNAL_STREAM=$(stat -Lc %d:%i /proc/$$/fd/1) exec \"$@\"", &[]);
     assert!(line.starts_with("listening    alice "), "{line}");
+}
+
+#[test]
+fn an_event_names_the_members_that_its_version_of_messaging_does_not_reach() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let socket = folder.path().join("socket").display().to_string();
+    let mut command = Command::new(SWIM);
+    command.args(["run", "--name", "alice", "--cluster", "tests", "--plain", "--json"]);
+    command.args(["--bind", "127.0.0.1:0", "--rpc", &socket]);
+    let mut node = command.stdout(Stdio::piped()).stderr(Stdio::null()).spawn().expect("it starts");
+    let mut lines = BufReader::new(node.stdout.take().expect("a pipe")).lines();
+    let listening: Value = serde_json::from_str(&lines.next().expect("a line").expect("text")).expect("JSON");
+    let event = ["event", "deploy", "--rpc", &socket];
+    assert_eq!(run(&event), (Some(0), "sent deploy to all members".into()));
+
+    let old = adapter_std::member("tests", "old", Keyring::plain()).bind("127.0.0.1:0");
+    let (old, _events) = old.spawn().expect("a member");
+    // Release 0.10 announces its topics in this register.
+    old.with(|node, now| node.set(now, "talk/0", &[0; 8])).expect("room");
+    old.join(&[listening["addr"].as_str().expect("an address").parse::<SocketAddr>().expect("valid")]);
+    old.joined().expect("the node responds");
+    assert!((0..1_000).any(|_| run(&["members", "--rpc", &socket]).1.contains("old")), "the node lists it");
+
+    let (code, text) = run(&event);
+    assert_eq!((code, text.lines().next()), (Some(0), Some("sent deploy to all members except old")));
+    assert!(text.contains("another version of messaging do not receive the event: old; upgrade"), "{text}");
+    let output = Command::new(SWIM).args(event).arg("--json").output().expect("it starts");
+    let object: Value = serde_json::from_slice(&output.stdout).expect("JSON");
+    assert_eq!(object, json!({"sent": "deploy", "except": ["old"]}));
+    drop(lines);
+    assert!(node.wait().expect("it ends").success());
 }
 
 #[test]

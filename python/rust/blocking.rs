@@ -3,9 +3,10 @@
 use std::cell::{Cell, RefCell};
 use std::io::{ErrorKind, Read as _, Write as _};
 use std::os::unix::net::UnixStream;
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::task::{Wake, Waker};
+use std::task::{Context, Poll, Wake, Waker};
 use std::time::{Duration, Instant};
 
 use pyo3::exceptions::{PyStopIteration, PyTimeoutError};
@@ -53,6 +54,16 @@ impl Parker {
         Ok(parker)
     }
 
+    /// Lets other threads run until it is woken, and then runs the handlers of signals. Returns `false` at the deadline.
+    fn park_until(&self, py: Python<'_>, deadline: Option<Instant>) -> PyResult<bool> {
+        let left = deadline.map(|deadline| deadline.saturating_duration_since(now()));
+        if left.is_some_and(|left| left.is_zero()) || !py.detach(|| self.park(left))? {
+            return Ok(false);
+        }
+        py.check_signals()?;
+        Ok(true)
+    }
+
     /// Blocks until it is woken or a signal arrives. Returns `false` after a timeout.
     fn park(&self, time: Option<Duration>) -> PyResult<bool> {
         if self.has_timeout.swap(time.is_some(), Ordering::Relaxed) || time.is_some() {
@@ -86,6 +97,24 @@ fn now() -> Instant {
     Instant::now()
 }
 
+/// Blocks this thread until a future is ready, even if it runs an event loop. Returns `None` after the timeout.
+pub(crate) fn wait<T>(
+    py: Python<'_>,
+    future: impl Future<Output = T>,
+    timeout: Duration,
+) -> PyResult<Option<T>> {
+    let parker = Parker::of_this_thread()?;
+    let (mut future, waker, deadline) = (pin!(future), Waker::from(Arc::clone(&parker)), now() + timeout);
+    loop {
+        if let Poll::Ready(value) = future.as_mut().poll(&mut Context::from_waker(&waker)) {
+            return Ok(Some(value));
+        }
+        if !parker.park_until(py, Some(deadline))? {
+            return Ok(None);
+        }
+    }
+}
+
 /// Runs a coroutine in this thread, for at most `timeout` seconds. It can await only objects of this module.
 #[pyfunction]
 #[pyo3(signature = (coroutine, timeout=None))]
@@ -113,10 +142,8 @@ fn run_until(py: Python<'_>, coroutine: &Bound<'_, PyAny>, timeout: Option<f64>)
             }
             Err(error) => return Err(error),
         }
-        let left = deadline.map(|deadline| deadline.saturating_duration_since(now()));
-        if left.is_some_and(|left| left.is_zero()) || !py.detach(|| parker.park(left))? {
+        if !parker.park_until(py, deadline)? {
             return Err(PyTimeoutError::new_err(()));
         }
-        py.check_signals()?;
     }
 }

@@ -75,7 +75,10 @@ pub(crate) fn store_error(error: &StoreError) -> PyErr {
 
 pub(crate) fn send_error(error: &SendError) -> PyErr {
     match error {
-        SendError::Codec(_) | SendError::TooLong { .. } => PyValueError::new_err(error.to_string()),
+        SendError::Codec(_) | SendError::TooLong { .. } | SendError::InvalidTopic(_) => {
+            PyValueError::new_err(error.to_string())
+        }
+        SendError::Full => exception("Full", &error.to_string(), false, Vec::new()),
         error => unanswered(&error.to_string()),
     }
 }

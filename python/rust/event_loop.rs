@@ -34,7 +34,7 @@ const TIME_SLICE: Duration = Duration::from_millis(1);
 static NOTIFIERS: ProcessLocal<Vec<Weak<Waiters>>> = ProcessLocal::new(Vec::new());
 
 #[allow(clippy::disallowed_methods, reason = "this measures the time of Python's tasks, not of a machine")]
-pub(crate) fn now() -> Instant {
+fn now() -> Instant {
     Instant::now()
 }
 

@@ -6,7 +6,6 @@ use std::pin::{Pin, pin};
 use std::slice;
 use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, Waker};
-use std::thread;
 use std::time::Duration;
 
 use adapter_std::error::{Loss, SendError};
@@ -23,10 +22,10 @@ use pyo3::pybacked::PyBackedBytes;
 use swim_driver::Handle;
 use swim_driver::talk::{Incoming, Requests, Subscription};
 use swim_talk::internal::NAME_MAX;
-use swim_talk::internal::TalkInternals as _;
 
+use crate::blocking;
 use crate::error::{error, exception, fault, register, send_error, send_error_to, unanswered, with_member};
-use crate::event_loop::{Awaitable, EventLoop, WaiterHandle, lock, now};
+use crate::event_loop::{Awaitable, EventLoop, WaiterHandle, lock};
 use crate::fork::ForkGuard;
 use crate::member::{Octets, duration};
 use crate::stream::Source;
@@ -44,38 +43,33 @@ const INBOX_BYTES: usize = 128 << 20;
 /// Length above which a message is queued as a long one.
 const LONG: usize = 1 << 20;
 
-/// Maximum time for which a long message waits for room in the send queue.
+/// Maximum time for which `tell` of a long message waits for room.
 const ROOM_WAIT: Duration = Duration::from_secs(60);
-
-/// Interval between its attempts, because a handle reports room only to publishers. A full queue takes much longer to
-/// drain, so the link does not become idle.
-const ROOM_INTERVAL: Duration = Duration::from_millis(5);
 
 fn topic(name: &str, is_json: bool) -> Body {
     Topic::from_id(TopicId::new(name, if is_json { Json::NAME } else { Raw::NAME }))
 }
 
-/// Returns a topic for messages, which carry its name.
-fn named(name: &str, is_json: bool) -> Body {
-    if is_json { Topic::<(), (), Json>::named(name).cast() } else { Topic::named(name) }
+/// Refuses a name that no member can subscribe to or serve, so that a sender does not look for one.
+fn check_name(name: &str) -> PyResult<()> {
+    match name.len() {
+        1..=NAME_MAX => Ok(()),
+        len => Err(PyValueError::new_err(format!(
+            "the topic is invalid: a name has 1 to {NAME_MAX} bytes, and this one has {len}"
+        ))),
+    }
 }
 
-/// Like [`named`], for sending. Refuses a name that a message cannot carry, because a subscriber of a prefix would get that
-/// prefix as the topic.
-fn named_to_send(name: &str, is_json: bool) -> PyResult<Body> {
-    let has_prefix = name.trim_suffix('/').contains('/');
-    if has_prefix && name.len() > NAME_MAX {
-        let len = name.len();
-        return Err(PyValueError::new_err(format!(
-            "the name of a topic below a prefix has at most {NAME_MAX} bytes, and this one has {len}"
-        )));
-    }
-    Ok(named(name, is_json))
+/// Returns a topic for messages, which carry its name.
+fn named(name: &str, is_json: bool) -> PyResult<Body> {
+    check_name(name)?;
+    Ok(if is_json { Topic::<(), (), Json>::named(name).cast() } else { Topic::named(name) })
 }
 
 /// Returns a topic for requests, whose responses may have either format.
-fn called(name: &str, is_json: bool) -> Body {
-    Topic::from_id(topic(name, is_json).id().with_any_format())
+fn called(name: &str, is_json: bool) -> PyResult<Body> {
+    check_name(name)?;
+    Ok(Topic::from_id(topic(name, is_json).id().with_any_format()))
 }
 
 /// Returns whether a response is JSON, and its body.
@@ -129,7 +123,7 @@ impl Messages {
         queue: (Option<u64>, bool, bool, bool),
         trace: Option<&str>,
     ) -> PyResult<Awaitable> {
-        let (topic, body) = (called(name, is_json), shared(body));
+        let (topic, body) = (called(name, is_json)?, shared(body));
         // The next owner is known only after a while.
         let ask = match keep_trying || idempotent && owner.is_some() {
             true => CallOptions::keep_trying(duration(timeout)?),
@@ -162,6 +156,7 @@ impl Messages {
 
     /// Returns the names of the members that serve a topic, in either format.
     fn serving(&self, name: &str) -> PyResult<Vec<String>> {
+        check_name(name)?;
         let handle = self.handle.get()?;
         let serving = [true, false].map(|is_json| handle.serving(&topic(name, is_json)));
         Ok(names_of(handle, serving.concat()))
@@ -169,6 +164,7 @@ impl Messages {
 
     /// Returns the names of the members that subscribe to a topic, in either format.
     fn reading(&self, name: &str) -> PyResult<Vec<String>> {
+        check_name(name)?;
         let handle = self.handle.get()?;
         let reading = [receivers(handle, &topic(name, true)), receivers(handle, &topic(name, false))];
         Ok(names_of(handle, reading.concat()))
@@ -176,6 +172,7 @@ impl Messages {
 
     /// Returns the names of the owner of a key and of the next owners.
     fn owners(&self, name: &str, key: &[u8], count: usize) -> PyResult<Vec<String>> {
+        check_name(name)?;
         let handle = self.handle.get()?;
         // A service in Python supports both formats, and one in Rust only that of its callers.
         let topics = [topic(name, false), topic(name, true)];
@@ -194,7 +191,7 @@ impl Messages {
         timeout: f64,
         trace: Option<&str>,
     ) -> PyResult<Source> {
-        let (topic, body) = (called(name, is_json), shared(body));
+        let (topic, body) = (called(name, is_json)?, shared(body));
         let ask = with_trace(options(timeout, false)?, trace)?;
         let handle = self.handle.get()?;
         let replies = match &to {
@@ -215,30 +212,40 @@ impl Messages {
         body: PyBackedBytes,
         to: Vec<String>,
     ) -> PyResult<usize> {
-        let (topic, body) = (named_to_send(name, is_json)?, shared(body));
+        let (topic, body, dest) = (named(name, is_json)?, shared(body), dest_of(&to)?);
         let handle = self.handle.get()?;
-        if body.len() > LONG {
-            return tell_long(py, handle, &topic, &body, &to);
+        let mut sent = handle.tell(dest.dest(), &topic, &body);
+        // A program produces long messages faster than any network carries them.
+        if body.len() > LONG && sent == Err(SendError::Full) {
+            sent = blocking::wait(py, handle.send(dest.dest(), &topic, &body), ROOM_WAIT)?.unwrap_or(sent);
         }
-        if let [one] = to.as_slice() {
-            let member = id(one)?;
-            let is_subscriber =
-                !handle.with(|talk, _| talk.is_joining()) && receivers(handle, &topic).contains(&member);
-            // By name, because it may have just subscribed, for example to receive a response. And a condition would
-            // count a message as lost that the program sends again after the error.
-            handle.tell(Dest::One(member), &topic, &body).map_err(|error| send_error_to(&error, one))?;
-            return Ok(usize::from(is_subscriber));
-        }
-        handle.tell(OwnedDest::Where(among(&to)).dest(), &topic, &body).map_err(|error| send_error(&error))
+        count_receivers(handle, &topic, &to, sent)
+    }
+
+    /// Like `tell`, but waits for the join, and while a receiver has no room.
+    fn send(
+        &self,
+        py: Python<'_>,
+        name: &str,
+        is_json: bool,
+        body: PyBackedBytes,
+        to: Vec<String>,
+    ) -> PyResult<Awaitable> {
+        let (topic, handle) = (named(name, is_json)?, self.handle.get()?.clone());
+        let sent = handle.send(dest_of(&to)?.dest(), &topic, &shared(body));
+        self.event_loop.wait(py, async move {
+            let sent = sent.await;
+            count_receivers(&handle, &topic, &to, sent)
+        })
     }
 
     fn publish(&self, py: Python<'_>, name: &str, is_json: bool, body: PyBackedBytes) -> PyResult<Awaitable> {
-        let published = self.handle.get()?.publish(&named_to_send(name, is_json)?, &shared(body));
+        let published = self.handle.get()?.publish(&named(name, is_json)?, &shared(body));
         self.event_loop.wait(py, async move { published.await.map_err(|error| send_error(&error)) })
     }
 
     fn broadcast(&self, name: &str, is_json: bool, body: PyBackedBytes) -> PyResult<()> {
-        let sent = self.handle.get()?.broadcast(&named_to_send(name, is_json)?, &shared(body));
+        let sent = self.handle.get()?.broadcast(&named(name, is_json)?, &shared(body));
         sent.map(drop).map_err(|error| send_error(&error))
     }
 
@@ -252,11 +259,13 @@ impl Messages {
     }
 
     /// Subscribes to a topic and those below it, in both formats with a common order.
-    fn subscribe(&self, name: &str, waits: bool, coalesce: bool, replay: bool) -> PyResult<Source> {
-        let mut rules = SubscribeOptions::new().max_bytes(INBOX_BYTES);
-        if waits {
-            rules = rules.when_full(WhenFull::Wait);
-        }
+    fn subscribe(&self, name: &str, waits: Option<bool>, coalesce: bool, replay: bool) -> PyResult<Source> {
+        let when_full = match waits {
+            None => WhenFull::WaitWhileRead,
+            Some(true) => WhenFull::Wait,
+            Some(false) => WhenFull::DropOldest,
+        };
+        let mut rules = SubscribeOptions::new().max_bytes(INBOX_BYTES).when_full(when_full);
         if coalesce {
             rules = rules.coalesce();
         }
@@ -264,7 +273,7 @@ impl Messages {
             rules = rules.replay();
         }
         let handle = self.handle.get()?.clone();
-        let (json, raw) = (named(name, true), named(name, false));
+        let (json, raw) = (named(name, true)?, named(name, false)?);
         let both = handle.subscribe(&[&json, &raw], rules).map_err(|why| register(&why))?;
         let (name, json) = (name.to_owned(), json.id());
         let convert = move |received: Received<Bytes>| {
@@ -279,7 +288,7 @@ impl Messages {
         let handle = self.handle.get()?.clone();
         let rules = SubscribeOptions::new().max_bytes(INBOX_BYTES).max_active(at_once).blocking_handlers();
         let rules = if published { rules.messages_as_requests() } else { rules };
-        let (json, raw) = (named(name, true), named(name, false));
+        let (json, raw) = (named(name, true)?, named(name, false)?);
         let both = swim_driver::internal::requests_for_handler(&handle, &[&json, &raw], rules)
             .map_err(|why| register(&why))?;
         let (event_loop, json) = (Arc::clone(&self.event_loop), json.id());
@@ -302,67 +311,28 @@ impl Messages {
     }
 }
 
-/// Sends a long message to members by name, and blocks while their queues are full. A program produces such messages
-/// faster than any network carries them.
-fn tell_long(
-    py: Python<'_>,
+/// Returns the destination of a message. One member gets it even if it is not known to subscribe, because it may have just
+/// begun, for example to receive a response.
+fn dest_of(names: &[String]) -> PyResult<OwnedDest> {
+    Ok(match names {
+        [one] => OwnedDest::One(id(one)?),
+        _ => OwnedDest::Where(among(names)),
+    })
+}
+
+/// Converts the result of a message to members by name: how many of them are known to receive its topic.
+fn count_receivers(
     handle: &Handle<Talk>,
     topic: &Body,
-    body: &Bytes,
     to: &[String],
+    sent: Result<usize, SendError>,
 ) -> PyResult<usize> {
-    let deadline = now() + ROOM_WAIT;
-    // Returns whether the message is to be sent again.
-    let wait = |sent: &Result<usize, SendError>| -> PyResult<bool> {
-        if !matches!(sent, Err(SendError::Full)) || now() >= deadline {
-            return Ok(false);
-        }
-        #[allow(clippy::disallowed_methods, reason = "no event reports room for one member")]
-        py.detach(|| thread::sleep(ROOM_INTERVAL));
-        py.check_signals()?;
-        Ok(true)
-    };
-    let tell_one = |name: &str| -> PyResult<Result<usize, SendError>> {
-        loop {
-            let sent = handle.tell(Dest::One(id(name)?), topic, body);
-            if !wait(&sent)? {
-                return Ok(sent);
-            }
-        }
-    };
-    // Under one lock: if the join ended after the check, the message would skip the members without room.
-    let tell_if_joining = |talk: &mut Talk, now| {
-        if !talk.is_joining() {
-            return None;
-        }
-        let to = OwnedDest::Where(among(to));
-        let sent = talk.tell_named(now, to.dest(), topic.message_id(), topic.as_str(), body.clone());
-        Some(sent)
-    };
-    let subscribers =
-        || names_of(handle, receivers(handle, topic)).into_iter().filter(|name| to.contains(name));
-
-    if let [one] = to {
-        tell_one(one)?.map_err(|error| send_error_to(&error, one))?;
-        return Ok(subscribers().count());
-    }
-    while let Some(sent) = handle.with(tell_if_joining) {
-        if !wait(&sent)? {
-            return sent.map_err(|error| send_error(&error));
-        }
-    }
-    // One at a time, because a message to many skips the members without room.
-    let mut count = 0;
-    let mut skipped = Vec::new();
-    for name in subscribers() {
-        match tell_one(&name)? {
-            Ok(_) => count += 1,
-            Err(_) => skipped.push(name),
-        }
-    }
-    // This records their loss for `flush`, and fails if this member has left.
-    let sent = handle.tell(OwnedDest::Where(among(&skipped)).dest(), topic, body);
-    Ok(count + sent.map_err(|error| send_error(&error))?)
+    let [one] = to else { return sent.map_err(|error| send_error(&error)) };
+    sent.map_err(|error| send_error_to(&error, one))?;
+    let member = id(one)?;
+    Ok(handle
+        .with(|talk, now| !talk.is_joining() && talk.subscribers(now, topic.id()).contains(&member))
+        .into())
 }
 
 fn delivered(handle: &Handle<Talk>, is_json: bool, topic: String, received: Received<Bytes>) -> Delivered {

@@ -371,7 +371,8 @@ def open_stream(cluster):
 
     match ROW:
         case "subscribe":
-            return cluster.subscribe("key"), lambda text: cluster.tell("key", text, to="subject"), lambda it: it.value
+            stream = cluster.subscribe("key", wait=False)
+            return stream, lambda text: cluster.tell("key", text, to="subject"), lambda it: it.value
         case "events":
             return cluster.events(), set_register, lambda it: it.value
         case "watch":

@@ -121,7 +121,7 @@ def test_polling_receives_messages_with_the_names_of_their_topics_up_to_255_byte
         bob.reading("cache/", timeout=100)
         bob.tell(longest, b"named", to="alice")
         for send in (bob.publish, bob.broadcast, partial(bob.tell, to="alice")):
-            with pytest.raises(ValueError, match="at most 255 bytes, and this one has 256"):
+            with pytest.raises(ValueError, match="1 to 255 bytes, and this one has 256"):
                 send(longest + "a", b"unnamed")
         received, deadline = [], time.monotonic() + 30
         while not received and time.monotonic() < deadline:

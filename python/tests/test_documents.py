@@ -115,6 +115,7 @@ async def use(cluster: swim.Cluster) -> None:
     number: int | None = await cluster.ask(PRICE, Item("tea"))
     await cluster.ask(PRICE, None)
     await cluster.publish(NEWS, Item("tea"))
+    await cluster.send(NEWS, Item("tea"), to="alice")
     is_reset: bool = await cluster.ask(RESET)
     tile: bytes = await cluster.ask(TILE, {1: "a"})
     item: Item = await cluster.ask(FIND, "tea")
@@ -130,6 +131,7 @@ def wait(cluster: swim.blocking.Cluster) -> None:
 REFUSED = [
     "cluster.ask(FIND, 3)",
     'cluster.publish(NEWS, "tea")',
+    'cluster.send(NEWS, "tea", to="alice")',
     "cluster.serve(FIND, price)",
     '(await cluster.ask(FIND, "tea")).price',
     '(await cluster.ask(TILE, {1: "a"})).name',

@@ -111,7 +111,7 @@ async def test_a_message_that_a_full_send_queue_refuses_does_not_fail_the_next_f
         await alice.flush(timeout=100)
         paused.process.send_signal(signal.SIGSTOP)
         await asyncio.to_thread(os.waitid, os.P_PID, paused.process.pid, os.WSTOPPED | os.WNOWAIT)
-        with pytest.raises(swim.Unanswered, match="send queue"):
+        with pytest.raises(swim.Full, match="send queue"):
             sum(alice.tell("frames", bytes(500_000), to="paused") for _ in range(200))
         paused.process.send_signal(signal.SIGCONT)
         await alice.flush(timeout=100)

@@ -195,16 +195,47 @@ async def test_telling_counts_those_that_listen_and_reaches_those_that_just_bega
         assert (await anext(answers)).value == 2
 
 
-async def test_a_member_that_only_serves_a_topic_counts_as_its_reader(member):
+async def test_a_member_that_only_serves_a_topic_is_its_reader_but_no_subscriber(member):
     async with member("alice") as alice, member("bob", alice) as bob:
         alice.serve("job", print)
         assert await bob.reading("job", timeout=100) == ["alice"]
-        assert await bob.publish("job") == 1
+        assert await bob.publish("job") == 0
+        assert bob.tell("job", to="alice") == 1
 
 
-async def test_a_slow_reader_is_told_how_many_messages_it_missed(member):
+async def test_a_told_message_reaches_both_the_handler_and_a_subscription(member):
     async with member("alice") as alice:
-        numbers = alice.subscribe("numbers")
+        jobs, copies = asyncio.Queue(), alice.subscribe("job")
+        alice.serve("job", jobs.put)
+        alice.tell("job", 1, to="alice")
+        assert [await jobs.get(), (await anext(copies)).value] == [1, 1]
+
+
+@pytest.mark.parametrize("name", ["", "a" * 256, "a/".ljust(256, "a")], ids=["empty", "long", "long below a prefix"])
+async def test_an_invalid_name_of_a_topic_is_refused_everywhere(member, name):
+    async with member("alice") as alice:
+        for use in (
+            *(alice.subscribe, partial(alice.serve, handler=print), alice.reading, alice.serving),
+            *(alice.publish, alice.broadcast, partial(alice.tell, to="alice"), partial(alice.send, to="alice")),
+            *(alice.ask, alice.ask_many, partial(alice.owners, key="key")),
+        ):
+            with pytest.raises(ValueError, match=f"topic is invalid: .* 1 to 255 bytes, and this one has {len(name)}"):
+                await use(name)
+
+
+async def test_a_prefix_that_no_message_could_reach_is_refused(member):
+    async with member("alice") as alice:
+        deepest = alice.subscribe("a/" * 7)
+        assert await alice.publish("a/" * 9 + "b") == 1
+        assert (await anext(deepest)).topic == "a/" * 9 + "b"
+        for use in (alice.subscribe, partial(alice.serve, handler=print)):
+            with pytest.raises(ValueError, match=r"topic is invalid: .* at most 7 levels"):
+                use("a/" * 8)
+
+
+async def test_a_slow_reader_without_backpressure_is_told_how_many_messages_it_missed(member):
+    async with member("alice") as alice:
+        numbers = alice.subscribe("numbers", wait=False)
         for number in range(10_001):
             alice.tell("numbers", number, to="alice")
         first, second = await anext(numbers), await anext(numbers)

@@ -54,14 +54,15 @@ async def test_a_handler_that_publishes_on_its_own_topic_runs_once(member):
 
 
 async def test_a_published_message_runs_a_handler_on_request_and_is_logged_otherwise(member, caplog):
-    async with member("alice") as alice:
+    async with member("alice") as alice, member("bob", alice) as bob:
         plain, eager = asyncio.Queue(), asyncio.Queue()
         alice.serve("plain", plain.put, at_once=1)
         alice.serve("eager", eager.put, at_once=1, published=True)
         for topic in "plain", "eager":
-            await alice.publish(topic, "published")
-            await alice.publish(topic, "again")
-            alice.tell(topic, "told", to="alice")
+            await bob.reading(topic, timeout=100)
+            await bob.publish(topic, "published")
+            await bob.publish(topic, "again")
+            bob.tell(topic, "told", to="alice")
         assert [await eager.get() for _ in range(3)] == ["published", "again", "told"]
         assert await plain.get() == "told"
     assert caplog.text.count("published messages do not run the handler") == 1

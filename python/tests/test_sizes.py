@@ -58,7 +58,7 @@ async def test_messages_arrive_in_order_on_their_topic_also_if_they_are_read_aft
 async def test_a_subscriber_with_backpressure_misses_nothing(size):
     async with swim.testing.Network() as network:
         alice, bob = await network.start("alice", "bob")
-        stream = alice.subscribe("models", wait=True)
+        stream = alice.subscribe("models")
         await bob.reading("models")
         reading = asyncio.create_task(read(stream, 4))
         for number in range(4):
@@ -125,7 +125,7 @@ async def test_a_message_that_is_lost_in_a_partition_is_reported_although_none_f
         bob.join(alice.address)
         for size, (stream, losses) in streams.items():
             reading = asyncio.create_task(read(stream, 1))
-            assert await anext(losses) == swim.Missed(1, "bob", f"{size}/")
+            assert await anext(losses) == swim.Missed(1, "bob", f"{size}/a")
             warning = f'messages of "bob" to "{size}/" were lost, 1 so far'
             while not stream.missed or warning not in caplog.text:
                 await asyncio.sleep(0.05)
@@ -208,14 +208,13 @@ async def test_a_message_has_the_content_of_its_buffer_at_the_call(member, size)
         assert (await anext(stream)).value == value(1, size)
 
 
-async def test_a_publisher_waits_only_once_the_window_of_the_subscriber_is_full(member):
-    async with member("alice", backpressure_window=8 * MIB) as alice, member("bob", alice) as bob:
+async def test_a_publisher_can_send_more_than_the_window_before_the_subscriber_reads(member):
+    async with member("alice", backpressure_window=MIB) as alice, member("bob", alice) as bob:
         stream = alice.subscribe("frames", wait=True)
         await bob.reading("frames")
-        # With the default window, the publisher would give up on this subscriber after 10 s, and it would miss some.
-        for _ in range(24):
+        for _ in range(64):
             await bob.publish("frames", bytes(MIB // 4))
-        assert [len((await anext(stream)).value) for _ in range(24)] == [MIB // 4] * 24
+        assert [len((await anext(stream)).value) for _ in range(64)] == [MIB // 4] * 64
         assert stream.missed == 0
     with pytest.raises(ValueError, match="from 1 to 64 MiB"):
         await member("carol", backpressure_window=1000)

@@ -147,7 +147,9 @@ pub use identity::{
 pub use join::{JoinMessage, JoinMessages};
 pub use key::{InvalidKey, Key, KeyFingerprint, KeyId, Suite};
 pub use keyring::{KeyMismatch, KeyMismatches, Keyring, KeyringError, Mode};
-pub use link::{CHUNK_OVERHEAD, Greeting, LinkMessage, LinkMessages, LinkOpen, PAYLOAD_OVERHEAD, SessionEnd};
+pub use link::{
+    CHUNK_OVERHEAD, FlowControl, Greeting, LinkMessage, LinkMessages, LinkOpen, PAYLOAD_OVERHEAD, SessionEnd,
+};
 pub use message::{
     Ack, Bucket, Buckets, Challenge, Claim, Coordinate, DIMENSIONS, Digest, Echo, Malformed, Message,
     Messages, Nack, Ping, PingReq, Register, State, Status, Sync, Want,

@@ -18,6 +18,7 @@ mod kind {
     pub(super) const ABANDON: u8 = 71;
     pub(super) const GREETING: u8 = 72;
     pub(super) const TUNNEL: u8 = 73;
+    pub(super) const FLOW_CONTROL: u8 = 74;
 }
 
 /// A message on a link, borrowed from its frame.
@@ -44,6 +45,8 @@ pub enum LinkMessage<'a> {
     },
     /// Requests an [`Ack`](Self::Ack) at once.
     Probe,
+    /// What the sender accepts. It precedes the first [`Ack`](Self::Ack) after each change.
+    FlowControl(FlowControl<'a>),
     /// A complete payload of the program.
     Payload(&'a [u8]),
     /// A part of a payload that exceeds one frame. The last part has `left == 0`.
@@ -101,8 +104,27 @@ pub struct Greeting {
     pub own: SessionEnd,
     /// The receiver's end that the sender knows. An [`Ack`](LinkMessage::Ack) in the same frame is meant for that one.
     pub known: Option<SessionEnd>,
+    /// The receiver's end in the last session that the sender has given up.
+    pub forgotten: Option<SessionEnd>,
+    /// Milliseconds for which the sender's process has run.
+    pub uptime: u32,
     /// Set by a dialler whose link leads through a relay.
     pub is_tunnel: bool,
+}
+
+/// The state of a receiver of messages. Each one replaces those with lower numbers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct FlowControl<'a> {
+    /// Higher for each one that the process writes.
+    pub number: u64,
+    /// Number of bytes that may be sent without an ack.
+    pub window: u32,
+    /// Number of messages that have arrived in this session, and were dropped.
+    pub dropped: u64,
+    /// Why the last of them was dropped.
+    pub cause: u8,
+    /// The topics on which no new message is to be sent.
+    pub paused: &'a [[u8; 8]],
 }
 
 /// Maximum number of bytes that a payload takes in a frame besides its content: its kind and its length.
@@ -133,17 +155,22 @@ fn read_fields(kind: u8, bytes: &[u8]) -> Result<Option<LinkMessage<'_>>, Malfor
         kind::GREETING => LinkMessage::Greeting(Greeting {
             own: end(reader)?,
             known: Some(end(reader)?).filter(|known| known.counter > 0),
+            forgotten: Some(end(reader)?).filter(|forgotten| forgotten.counter > 0),
+            uptime: short(reader)?,
             is_tunnel: reader.byte()? == 1,
         }),
         kind::TUNNEL => LinkMessage::Tunnel(MemberId::from_bytes(reader.array()?)),
         kind::PACKET => LinkMessage::Packet { number: long(reader)?, age: short(reader)? },
         kind::ACK => LinkMessage::Ack { next: long(reader)? },
         kind::PROBE => LinkMessage::Probe,
-        kind::CHUNK => LinkMessage::Chunk {
-            id: short(reader)?,
-            left: short(reader)?,
-            bytes: bytes.get(8..).unwrap_or_default(),
-        },
+        kind::FLOW_CONTROL => LinkMessage::FlowControl(FlowControl {
+            number: long(reader)?,
+            window: short(reader)?,
+            dropped: long(reader)?,
+            cause: reader.byte()?,
+            paused: reader.rest().as_chunks().0,
+        }),
+        kind::CHUNK => LinkMessage::Chunk { id: short(reader)?, left: short(reader)?, bytes: reader.rest() },
         kind::GRANT => LinkMessage::Grant { id: short(reader)? },
         kind::ABANDON => LinkMessage::Abandon { id: short(reader)? },
         _ => return Ok(None),
@@ -171,10 +198,14 @@ impl FrameWriter<'_> {
             LinkMessage::Open(LinkOpen { version, lane }) => {
                 self.push_parts(kind::LINK, &version.to_be_bytes(), &[&[lane]])
             }
-            LinkMessage::Greeting(Greeting { own, known, is_tunnel }) => {
-                let known = known.unwrap_or(SessionEnd { run: 0, counter: 0 });
-                let ends = [own.run, own.counter, known.run, known.counter].map(u64::to_be_bytes);
-                self.push_parts(kind::GREETING, ends.as_flattened(), &[&[is_tunnel.into()]])
+            LinkMessage::Greeting(Greeting { own, known, forgotten, uptime, is_tunnel }) => {
+                let ends = [Some(own), known, forgotten]
+                    .map(|end| end.map_or([0; 2], |end| [end.run, end.counter]).map(u64::to_be_bytes));
+                self.push_parts(
+                    kind::GREETING,
+                    ends.as_flattened().as_flattened(),
+                    &[&uptime.to_be_bytes(), &[is_tunnel.into()]],
+                )
             }
             LinkMessage::Tunnel(member) => self.push_parts(kind::TUNNEL, member.as_bytes(), &[]),
             LinkMessage::Packet { number, age } => {
@@ -182,6 +213,11 @@ impl FrameWriter<'_> {
             }
             LinkMessage::Ack { next } => self.push_parts(kind::ACK, &next.to_be_bytes(), &[]),
             LinkMessage::Probe => self.push_parts(kind::PROBE, &[], &[]),
+            LinkMessage::FlowControl(FlowControl { number, window, dropped, cause, paused }) => {
+                let parts =
+                    [&window.to_be_bytes()[..], &dropped.to_be_bytes(), &[cause], paused.as_flattened()];
+                self.push_parts(kind::FLOW_CONTROL, &number.to_be_bytes(), &parts)
+            }
             LinkMessage::Payload(bytes) => self.push_payload(&[bytes]),
             LinkMessage::Chunk { id, left, bytes } => self.push_chunk(id, left, &[bytes]),
             LinkMessage::Grant { id } => self.push_parts(kind::GRANT, &id.to_be_bytes(), &[]),

@@ -38,7 +38,7 @@ pub(crate) struct Context {
     pub(crate) headers: Headers,
     /// Epoch given by the driver. The node may have raised its own epoch since.
     pub(crate) initial_epoch: Epoch,
-    started: Instant,
+    pub(crate) started: Instant,
     pub(crate) now: Instant,
     pub(crate) rng: Rng,
     pub(crate) timers: Timers,

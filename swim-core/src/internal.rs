@@ -59,6 +59,7 @@ share_methods! {
         fn keep_journal(self: &mut Self, journal: Box<dyn Journal>);
         fn internal_version(self: &Self) -> u64;
         fn restarted_at(self: &Self, member: MemberId) -> Option<Instant>;
+        fn started(self: &Self) -> Instant;
         fn heard_deaths(self: &Self) -> u64;
         fn on_key_mismatch(self: &mut Self, sender: MemberId, key: Option<KeyId>);
     }

@@ -462,10 +462,14 @@ impl Launch {
     fn start_talk<S>(
         self,
         node: Node,
-        config: TalkConfig,
+        mut config: TalkConfig,
         run: Start<S, Talk>,
         carry: Carry<Talk>,
     ) -> Result<S, Error> {
+        if config.max_links == TalkConfig::default().max_links {
+            // The other half is for the program, and for links that are closing.
+            config.max_links = (crate::system::descriptors_max() / 2).clamp(8, 4_096);
+        }
         let talk = Talk::new(node, config)?;
         let mut options = crate::talk::options();
         options.limits = options.limits.with_room_for(config.max_links);

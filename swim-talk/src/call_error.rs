@@ -249,6 +249,7 @@ impl From<SendError> for CallError {
             SendError::Codec(error) => return error.into(),
             SendError::Ended(reason) => return Self::new(CallErrorKind::Unreachable, &reason.to_string()),
             SendError::TooLong { .. } => CallErrorKind::TooLong,
+            SendError::InvalidTopic(_) => CallErrorKind::NoHandler,
             SendError::Full
             | SendError::Unreachable
             | SendError::UnknownMember

@@ -4,11 +4,10 @@ use core::time::Duration;
 
 use swim_core::RegisterError;
 
-/// Default of [`backpressure_window`](crate::TalkConfig::backpressure_window), and its minimum. Reads are reported after half of
-/// it, also with a larger window.
-pub(crate) const WINDOW: u64 = 1 << 20;
-/// Maximum of that setting. It also bounds what a publisher records for a subscriber.
-pub(crate) const WINDOW_MAX: u64 = 64 << 20;
+/// Default of [`backpressure_window`](crate::TalkConfig::backpressure_window), and its range.
+pub(crate) const WINDOW: usize = 8 << 20;
+pub(crate) const WINDOW_MIN: usize = 1 << 20;
+pub(crate) const WINDOW_MAX: usize = 64 << 20;
 
 /// Limits and timeouts. The defaults suit most programs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -16,22 +15,22 @@ pub(crate) const WINDOW_MAX: u64 = 64 << 20;
 pub struct TalkConfig {
     /// Maximum length of a message that is sent or accepted, in bytes: 1 KiB to 2 GiB (16 MiB).
     pub max_message: usize,
-    /// Maximum number of links: 8 to 4096 (256). Unknown members on one host can open half of them.
+    /// Maximum number of links: 8 to 4096 (256). Beyond it, they take turns. Unknown members on one host can open half of them.
+    ///
+    /// An adapter replaces the default by half of the process's limit on file descriptors, up to 4096.
     pub max_links: usize,
     /// Time after which an idle link is closed: 1 s to 1 h (60 s).
     pub link_idle: Duration,
-    /// Maximum number of receivers that a message is sent to directly: 2 to 1024 (64). With more, some of them forward
-    /// it to the others.
+    /// Maximum number of members to which a broadcast or a change of key-values is sent directly: 2 to 1024 (64). With more, some of
+    /// them forward it to the others.
     pub max_direct: usize,
     /// Maximum time for open requests when this member leaves: up to 1 h (1 s).
     /// Messages get 8 s, or this time if it is longer. [`Talk::leave_within`](crate::Talk::leave_within) overrides both.
     pub leave_time: Duration,
-    /// Gives messages of more than 1 MiB their own queue of 128 MiB to each member, for which
-    /// [publishers wait](crate::SendError::Full) up to 10 s. Also publishes `max_message` in a register (off).
+    /// Gives messages of more than 1 MiB their own queue of 128 MiB to each member. Also publishes `max_message` in a register (off).
     pub long_messages: bool,
-    /// Number of unread bytes at which a publisher waits for an inbox of this member with
-    /// [`WhenFull::Wait`](crate::WhenFull::Wait): 1 to 64 MiB (1 MiB). For a distant publisher, use twice the bandwidth times
-    /// the round trip. A larger value is published in a register.
+    /// Number of bytes that each sender may have on their way to this member: 1 to 64 MiB (8 MiB). They still arrive once an inbox
+    /// is [full](crate::WhenFull). For a distant publisher, use twice the bandwidth times the round trip.
     pub backpressure_window: usize,
 }
 
@@ -44,7 +43,7 @@ impl Default for TalkConfig {
             max_direct: 64,
             leave_time: Duration::from_secs(1),
             long_messages: false,
-            backpressure_window: 1 << 20,
+            backpressure_window: WINDOW,
         }
     }
 }
@@ -57,8 +56,12 @@ impl TalkConfig {
         check("max_message", (1 << 10..=2 << 30).contains(&self.max_message), "1 KiB to 2 GiB")?;
         check("max_links", (8..=4096).contains(&self.max_links), "8 to 4096")?;
         check("max_direct", (2..=1024).contains(&self.max_direct), "2 to 1024")?;
-        let window = self.backpressure_window as u64;
-        check("backpressure_window", (WINDOW..=WINDOW_MAX).contains(&window), "1 MiB to 64 MiB")?;
+
+        check(
+            "backpressure_window",
+            (WINDOW_MIN..=WINDOW_MAX).contains(&self.backpressure_window),
+            "1 MiB to 64 MiB",
+        )?;
         let hour = Duration::from_secs(3_600);
         check("link_idle", (Duration::from_secs(1)..=hour).contains(&self.link_idle), "1 s to 1 h")?;
         check("leave_time", self.leave_time <= hour, "at most 1 h")

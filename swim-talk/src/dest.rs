@@ -228,11 +228,13 @@ pub enum SendError {
         /// Maximum length, in bytes.
         max: usize,
     },
-    /// The queue for the member is full. In your own event loop, a [`Notice::RoomToSend`](crate::Notice::RoomToSend) follows if
-    /// the message was a typed value.
-    #[error("the send queue to this member is full: send more slowly")]
+    /// A receiver has a full inbox, or the send queue to it is full. An adapter's `send` and `publish` wait instead. In your own event
+    /// loop, a [`Notice::RoomToSend`](crate::Notice::RoomToSend) follows if the message was a typed value.
+    #[error(
+        "a receiver's inbox or the send queue to it is full: try again later, or wait for room with `send`"
+    )]
     Full,
-    /// The member could not be reached a moment ago.
+    /// The member has failed, or its send queue is full and no connection to it has worked for 30 s.
     #[error("there is no connection to this member")]
     Unreachable,
     /// The member is not alive, or does not exchange messages.
@@ -253,6 +255,9 @@ pub enum SendError {
     /// The format cannot encode the value.
     #[error("the message cannot be encoded: {0}")]
     Codec(CodecError),
+    /// The name of the topic is too long.
+    #[error("the topic is invalid: {0}")]
+    InvalidTopic(&'static str),
     /// This member has ended because of a name conflict or a ban. Only the adapters return it.
     #[error("{0}")]
     Ended(Box<Fact>),

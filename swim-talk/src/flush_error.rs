@@ -15,7 +15,7 @@ const NAMED_MAX: usize = 5;
 pub struct FlushError {
     /// The members that have not confirmed something, sorted by id.
     pub members: Vec<Unconfirmed>,
-    /// Number of messages that were sent to no other member: before the join, behind backpressure since then, or while
+    /// Number of messages that were sent to no other member: before the join, behind a full queue since then, or while
     /// all others had failed.
     pub unsent: u64,
     /// Number of state channels whose last write no other member has confirmed.
@@ -40,6 +40,8 @@ pub struct Unconfirmed {
     pub messages: u64,
     /// Whether it lacks the last change of the key-values.
     pub lacks_store: bool,
+    /// Whether it may not know a subscription or service of this member yet.
+    pub lacks_topics: bool,
     /// Whether it has been declared dead, so that waiting longer would not help.
     pub has_failed: bool,
 }
@@ -71,7 +73,8 @@ impl fmt::Display for Unconfirmed {
             f.write_str(" has failed, and")?;
         }
         match (self.messages, self.lacks_store) {
-            (0, _) => f.write_str(" has not confirmed the key-values"),
+            (0, false) => f.write_str(" has not confirmed the subscriptions of this member"),
+            (0, true) => f.write_str(" has not confirmed the key-values"),
             (count, false) => write!(f, " has not confirmed {}", Messages(count)),
             (count, true) => write!(f, " has not confirmed {} and the key-values", Messages(count)),
         }
@@ -104,7 +107,7 @@ impl fmt::Display for FlushError {
             None if self.has_lost_peers && self.is_last_member => f.write_str(ENDED_PEERS),
             None if self.has_lost_peers => f.write_str(LOST_PEERS),
             None if self.members.is_empty() && self.channels == 0 => {
-                f.write_str("the join was late or found no receiver, or a subscriber reads too slowly")
+                f.write_str("the join was late, or found no receiver")
             }
             None if self.channels == 0 && self.members.iter().all(|member| member.has_failed) => {
                 f.write_str("what a member has not received when it fails is lost")

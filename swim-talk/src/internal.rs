@@ -2,10 +2,10 @@
 
 use bytes::Bytes;
 use swim_core::internal::share_methods;
-use swim_core::{Instant, MemberId, StreamId};
+use swim_core::{Instant, MemberId, RegisterError, StreamId};
 
 use crate::codec_error::CodecError;
-use crate::dest::{Dest, SendError};
+use crate::dest::{Dest, OwnedDest, SendError};
 use crate::inbox::SubscribeOptions;
 pub use crate::message::Deliveries;
 use crate::message::{InboxId, Stamp};
@@ -24,10 +24,10 @@ share_methods! {
         fn broadcast_named(self: &mut Self, now: Instant, topic: TopicId, name: &str, body: Bytes) -> Result<Stamp, SendError>;
         fn take_deliveries(self: &mut Self, now: Instant, inbox: InboxId, deliveries: &mut Deliveries);
         fn confirm_reading(self: &mut Self, now: Instant, inbox: InboxId);
-        fn name_inbox(self: &mut Self, inbox: InboxId, name: &str);
+        fn open_named(self: &mut Self, now: Instant, topics: &[(TopicId, &str)], options: SubscribeOptions) -> Result<InboxId, RegisterError>;
+        fn keep_dest(self: &mut Self, now: Instant, to: Dest<'_>, topic: TopicId) -> OwnedDest;
         fn report_unreadable(self: &mut Self, inbox: InboxId, from: MemberId, why: &CodecError);
         fn carries_messages(self: &Self, stream: StreamId) -> bool;
-        fn read_only_requests(self: &mut Self, service: InboxId);
         fn has_backlog(self: &mut Self, inbox: InboxId) -> bool;
     }
 }

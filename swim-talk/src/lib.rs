@@ -111,7 +111,7 @@
 //!   no other inbox and no call. Receivers learn where messages are missing, and how many.
 //! * A call ends exactly once, with a response or with a [`CallError`] that says whether the request may have run.
 //! * A request starts at most once, unless the call is [idempotent](CallOptions::idempotent). `calls/mod.rs` has the argument.
-//! * A slow receiver loses only its own messages.
+//! * Between two processes that run, no message is lost. Senders wait for a slow reader, unless it has chosen to drop messages.
 //! * What a program does before the join waits for it. A [flush](Talk::flush) and a [leave](Talk::leave) wait until all has
 //!   arrived, or say what has not.
 //!
@@ -166,7 +166,7 @@ mod context;
 mod deadline;
 mod dest;
 mod flush_error;
-mod groups;
+
 mod header;
 mod inbox;
 #[doc(hidden)]
@@ -175,10 +175,12 @@ pub mod internal;
 mod json;
 mod links;
 mod locks;
+mod loss_cause;
 mod message;
 mod overload;
 mod owners;
 mod parts;
+mod payload;
 mod publish;
 mod requests;
 mod responder;
@@ -188,6 +190,7 @@ mod seeded;
 mod sha256;
 mod stats;
 mod store;
+mod subject;
 mod subscriptions;
 mod talk;
 mod topic;

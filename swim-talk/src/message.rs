@@ -38,6 +38,8 @@ pub enum Loss {
         from: MemberId,
         /// A subscribed topic, or one [below](TopicId::is_under) it.
         topic: TopicId,
+        /// Its name; see [`Message::topic_name`].
+        topic_name: Option<Arc<str>>,
         /// Number of lost messages.
         count: u64,
     },
@@ -49,6 +51,8 @@ pub enum Loss {
         from: MemberId,
         /// A subscribed topic, or one [below](TopicId::is_under) it.
         topic: TopicId,
+        /// Its name; see [`Message::topic_name`].
+        topic_name: Option<Arc<str>>,
         /// The reason.
         error: CodecError,
     },
@@ -89,8 +93,7 @@ impl Message {
     /// Returns whether only [`from`](Self::from) can have written this message.
     ///
     /// That requires an [identity](swim_core::Identity) on both sides, unless it is this member itself. It is `false`
-    /// for all forwarded messages, whose author any member can forge: broadcasts, and messages to more members than
-    /// [`TalkConfig::max_direct`](crate::TalkConfig::max_direct).
+    /// for broadcasts, whose author any member can forge.
     #[must_use]
     pub fn is_proven(&self) -> bool {
         self.is_proven
@@ -102,8 +105,9 @@ impl Message {
         self.topic
     }
 
-    /// Returns the name of the topic as its sender states it, which it does if a parent topic
-    /// has subscribers. `None` for requests, names of more than 255 bytes, and senders before version 0.5.
+    /// Returns the name of the topic. Below a subscribed prefix, it is the name that the sender states.
+    ///
+    /// It is `None` for requests, and if neither the subscriber nor the sender has more than the [id](TopicId) of the topic.
     #[must_use]
     pub fn topic_name(&self) -> Option<&Arc<str>> {
         self.topic_name.as_ref()
@@ -193,7 +197,7 @@ impl Iterator for Deliveries {
     }
 }
 
-/// Short messages with consecutive numbers, in one buffer. Queues and inboxes handle them in one step, so a burst needs
+/// Short messages that follow each other, in one buffer. Queues and inboxes handle them in one step, so a batch needs
 /// their lookups and allocations once, and not for each message.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Run {
@@ -203,6 +207,21 @@ pub(crate) struct Run {
 }
 
 impl Run {
+    /// Returns `None` if the last message is incomplete.
+    pub(crate) fn decode(bytes: Bytes) -> Option<Self> {
+        let (mut rest, mut count) = (&*bytes, 0);
+        while !rest.is_empty() {
+            let (len, tail) = rest.split_first_chunk()?;
+            rest = tail.get(u16::from_be_bytes(*len).into()..)?;
+            count += 1;
+        }
+        Some(Self { bytes, count })
+    }
+
+    pub(crate) fn into_bytes(self) -> Bytes {
+        self.bytes
+    }
+
     pub(crate) fn len(&self) -> usize {
         self.count
     }
@@ -218,14 +237,6 @@ impl Run {
         self.count -= 1;
         Some(self.bytes.split_to(len.into()))
     }
-
-    pub(crate) fn iter(&self) -> impl Iterator<Item = &[u8]> {
-        let mut rest = &*self.bytes;
-        core::iter::from_fn(move || {
-            let len = rest.try_get_u16().ok()?;
-            rest.split_off(..len.into())
-        })
-    }
 }
 
 /// Collects a [`Run`], in memory that is reused for the next one.
@@ -240,11 +251,15 @@ impl RunBuilder {
         self.count
     }
 
-    /// Appends a message of less than 64 KiB, the concatenation of `prefix` and `body`.
-    pub(crate) fn push(&mut self, prefix: &[u8], body: &[u8]) {
-        let len = u16::try_from(prefix.len() + body.len()).unwrap_or(u16::MAX);
-        self.bytes.extend_from_slice(&len.to_be_bytes());
-        self.bytes.extend_from_slice(prefix);
+    /// Returns the length of the encoded messages, in bytes.
+    pub(crate) fn encoded_len(&self) -> usize {
+        self.bytes.len()
+    }
+
+    /// Appends a message of less than 64 KiB.
+    #[inline]
+    pub(crate) fn push(&mut self, body: &[u8]) {
+        self.bytes.extend_from_slice(&u16::try_from(body.len()).unwrap_or(u16::MAX).to_be_bytes());
         self.bytes.extend_from_slice(body);
         self.count += 1;
     }
@@ -445,10 +460,13 @@ mod tests {
         let item = |(index, count): (u8, u8)| {
             let (from, topic) = (MemberId::from_bytes([index; 8]), TopicId::from_raw(index.into()));
             if count == 0 {
-                return (Delivery::Lost(Loss::Missed { from, topic, count: 1 }), Run::default());
+                return (
+                    Delivery::Lost(Loss::Missed { from, topic, topic_name: None, count: 1 }),
+                    Run::default(),
+                );
             }
             let mut run = RunBuilder::default();
-            (1..count).for_each(|number| run.push(&[index], &[number]));
+            (1..count).for_each(|number| run.push(&[index, number]));
             let first = Message {
                 from,
                 is_proven: false,

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!  caller                                   handler
-//!  │ Ask, Credit 64 KiB ──────────────────► │
+//!  │ Ask, which accepts 64 KiB ───────────► │
 //!  │ ◄─────────────────── Part, Part, Part  │  until 64 KiB are used
 //!  │ Credit 1 MiB more ───────────────────► │  as the program reads
 //!  │ ◄─────────────────────── Part … End    │
@@ -107,11 +107,6 @@ impl ReceivedParts {
         if is_next { Ok(()) } else { Err(PartsError::Gap) }
     }
 
-    /// Returns the number of the last part.
-    pub(crate) fn last(&self) -> Option<PartNumber> {
-        self.next.map(|next| PartNumber(next.0.wrapping_sub(1)))
-    }
-
     /// Records a part that the program has not read yet.
     pub(crate) fn add(&mut self, now: Instant, size: u64, max_message: u64) -> Result<(), PartsError> {
         if self.received - self.read > max_message.max(WINDOW + self.tuning.reserved) {
@@ -199,6 +194,10 @@ pub(crate) struct SentParts {
 }
 
 impl SentParts {
+    pub(crate) fn new(has_flow_control: bool) -> Self {
+        Self { credit: has_flow_control.then_some(INITIAL_WINDOW), ..Self::default() }
+    }
+
     /// Returns the number of the next part; `None` if the caller does not use flow control.
     pub(crate) fn next_number(&self) -> Option<PartNumber> {
         self.credit.map(|_| self.next)

@@ -31,9 +31,7 @@ pub(crate) struct OpenRequest {
     /// The caller.
     pub(crate) from: MemberId,
     pub(crate) is_proven: bool,
-    /// The member that sent or forwarded the request, and receives the response.
-    pub(crate) peer: MemberId,
-    /// Number chosen by the peer; `None` for a message that is handled like a request, and gets no response.
+    /// Number chosen by the caller; `None` for a message that is handled like a request, and gets no response.
     pub(crate) call: Option<u32>,
     pub(crate) topic: TopicId,
     pub(crate) schema: Option<SenderSchema>,
@@ -73,8 +71,8 @@ impl Requests {
 
     pub(crate) fn add(&mut self, id: u64, request: OpenRequest) {
         if let Some(call) = request.call {
-            *self.per_member.entry((request.peer, request.inbox)).or_default() += 1;
-            self.by_call.insert((request.peer, call), id);
+            *self.per_member.entry((request.from, request.inbox)).or_default() += 1;
+            self.by_call.insert((request.from, call), id);
         }
         self.deadlines.insert((request.deadline, id));
         self.all.insert(id, Box::new(request));
@@ -84,11 +82,11 @@ impl Requests {
         let request = self.all.remove(&id)?;
         self.deadlines.remove(&(request.deadline, id));
         let Some(call) = request.call else { return Some(request) };
-        self.by_call.remove(&(request.peer, call));
-        if let Some(count) = self.per_member.get_mut(&(request.peer, request.inbox)) {
+        self.by_call.remove(&(request.from, call));
+        if let Some(count) = self.per_member.get_mut(&(request.from, request.inbox)) {
             *count -= 1;
             if *count == 0 {
-                self.per_member.remove(&(request.peer, request.inbox));
+                self.per_member.remove(&(request.from, request.inbox));
             }
         }
         Some(request)
@@ -100,7 +98,7 @@ impl Requests {
         open.is_active = true;
         let &mut OpenRequest { from, is_proven, topic, deadline, trace, .. } = open;
         let schema = open.schema.take();
-        let accepts_any_format = topic.has_any_format();
+        let accepts_any_format = topic.has_any_format;
         let request = Request { id: RequestId(id), from, is_proven, deadline, trace, accepts_any_format };
         let body = core::mem::take(&mut open.body);
         Some(Message {

@@ -33,13 +33,13 @@ counters! {
     links_refused,
     /// Tunnels that this member has opened for two others that cannot reach each other.
     tunnels_relayed,
-    /// Messages lost because their receiver has restarted or stayed dead, or in a full queue while they were forwarded.
+    /// Messages lost because their receiver has restarted or stayed dead, and forwarded ones that have run in circles.
     messages_lost,
     /// Long messages of which only a part was received, because their sender has ended.
     messages_cut,
-    /// Messages rejected because a queue was full.
+    /// Messages refused because a queue or an inbox was full.
     queues_full,
-    /// Messages forwarded for other members.
+    /// Broadcasts and updates of key-values that were forwarded for other members.
     messages_forwarded,
     /// Received messages that exceeded [`TalkConfig::max_message`](crate::TalkConfig::max_message).
     messages_too_long,
@@ -51,7 +51,7 @@ counters! {
     topics_unknown,
     /// Messages dropped because an inbox was full.
     inboxes_full,
-    /// Messages of other members that an inbox has reported as missed.
+    /// Messages that an inbox has missed.
     messages_missed,
     /// Received messages and requests that are no values of the type of their topic.
     messages_unreadable,

@@ -8,19 +8,15 @@ use core::marker::PhantomData;
 use bytes::Bytes;
 
 use crate::codec_error::CodecError;
-use crate::schema::{Schema, SenderSchema};
 #[cfg(feature = "postcard")]
-use crate::schema::{ShapeId, check};
+use crate::schema::check;
+use crate::schema::{Schema, SenderSchema, ShapeId};
 use crate::sha256::first_bits;
 
-/// Maximum number of levels of a name that have their own id: `a/b/c` has three.
-const LEVELS_MAX: usize = 8;
-/// Maximum number of ids of a topic: its parents, a schema, a shape, and [`ANY_FORMAT`].
-const IDS_MAX: usize = LEVELS_MAX - 1 + 3;
-/// Maximum length of a name that travels with its messages, in bytes.
+/// Maximum number of parents of a topic: `a/b/c` has two.
+pub(crate) const PARENTS_MAX: usize = 7;
+/// Maximum length of the name of a topic, in bytes.
 pub const NAME_MAX: usize = 255;
-/// The id with which a caller accepts a response in another format. It is no hash, so no member subscribes to it.
-const ANY_FORMAT: TopicKey = u64::from_be_bytes(*b"any form");
 
 /// Identifies a topic on the wire: a hash of its name and of the format of its values. So topics with the same name and
 /// different formats never match.
@@ -30,13 +26,33 @@ const ANY_FORMAT: TopicKey = u64::from_be_bytes(*b"any form");
 #[derive(Clone, Copy)]
 pub struct TopicId {
     key: TopicKey,
-    /// Parent topics, followed by the ids of the schema and of the shape of a value.
-    parents: [TopicKey; IDS_MAX],
+    /// The shortest first.
+    parents: [TopicKey; PARENTS_MAX],
     /// Number of `parents` in use.
     levels: u8,
-    /// Index of the schema in `parents`.
-    schema_at: u8,
+    pub(crate) flaw: Option<Flaw>,
+    pub(crate) has_any_format: bool,
     schema: Option<&'static Schema>,
+    /// Of the value that is sent with this id.
+    pub(crate) shape: Option<ShapeId>,
+}
+
+/// Why a name is refused.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Flaw {
+    Empty,
+    TooDeep,
+    TooLong,
+}
+
+impl Flaw {
+    pub(crate) fn as_str(self) -> &'static str {
+        match self {
+            Self::Empty => "its name is empty; a name that ends in / stands for all topics below it",
+            Self::TooDeep => "a name that ends in / has at most 7 levels",
+            Self::TooLong => "a name has at most 255 bytes",
+        }
+    }
 }
 
 /// The id of a topic without its parents.
@@ -49,12 +65,26 @@ impl TopicId {
         let (name, format) = (name.as_bytes(), format.as_bytes());
         let mut id = Self::from_raw(first_bits(name, name.len(), format));
         let mut end = 1;
-        while end < name.len() && (id.levels as usize) < LEVELS_MAX - 1 {
+        while end < name.len() && (id.levels as usize) < PARENTS_MAX {
             if name[end - 1] == b'/' {
                 id.parents[id.levels as usize] = first_bits(name, end, format);
                 id.levels += 1;
             }
             end += 1;
+        }
+        id.flaw = match name {
+            [] => Some(Flaw::Empty),
+            [.., b'/'] if id.levels as usize == PARENTS_MAX => Some(Flaw::TooDeep),
+            _ => None,
+        };
+        id
+    }
+
+    /// Like [`new`](Self::new), for a topic whose messages have its name.
+    const fn with_name(name: &str, format: &str) -> Self {
+        let mut id = Self::new(name, format);
+        if name.len() > NAME_MAX {
+            id.flaw = Some(Flaw::TooLong);
         }
         id
     }
@@ -62,7 +92,15 @@ impl TopicId {
     /// Returns the id for a number that another system has assigned. Such a topic has no parents.
     #[must_use]
     pub const fn from_raw(key: u64) -> Self {
-        Self { key, parents: [0; IDS_MAX], levels: 0, schema_at: 0, schema: None }
+        Self {
+            key,
+            parents: [0; PARENTS_MAX],
+            levels: 0,
+            flaw: None,
+            has_any_format: false,
+            schema: None,
+            shape: None,
+        }
     }
 
     /// Returns the number on the wire.
@@ -71,58 +109,22 @@ impl TopicId {
         self.key
     }
 
-    /// Returns whether this topic is equal to `topic` or below it: `sensors/hall` is under `sensors/`. For the topic of
-    /// a received message, this works with the topics of its inbox.
+    /// Returns whether this topic is equal to `topic` or below it: `sensors/hall` is under `sensors/`.
     #[must_use]
     pub fn is_under(self, topic: Self) -> bool {
-        // Unused parents are 0.
-        self.key == topic.key || (topic.key != 0 && self.parents.contains(&topic.key))
+        self.keys().any(|key| key == topic.key)
     }
 
     /// Adds the [schema](Schema) of the values, which the other side compares with its own.
     #[must_use]
     pub fn with_schema(self, schema: &'static Schema) -> Self {
-        let mut id = self;
-        if let Some(hash) = id.parents.get_mut(usize::from(id.levels)).filter(|_| self.schema.is_none()) {
-            *hash = schema.hash().to_id(self.key);
-            id.schema = Some(schema);
-            id.schema_at = id.levels;
-            id.levels += 1;
-        }
-        id
-    }
-
-    /// Adds the shape of a value, in place of that of an earlier one.
-    #[cfg(feature = "postcard")]
-    fn set_shape(&mut self, shape: ShapeId) {
-        let earlier = self.schema_ids().iter().skip(1).position(|&id| ShapeId::from_id(id).is_some());
-        let at = earlier.map_or(usize::from(self.levels), |at| usize::from(self.schema_at) + 1 + at);
-        if let Some(place) = self.parents.get_mut(at) {
-            *place = shape.to_id();
-            self.levels += u8::from(earlier.is_none());
-        }
-    }
-
-    /// Returns the id of the schema, and those that were added after it.
-    pub(crate) fn schema_ids(&self) -> &[TopicKey] {
-        // Not `&[]`, whose pointer dangles: glibc's `memcmp` for AVX-512 takes a slow path for it, even at length 0.
-        let start = if self.schema.is_some() { self.schema_at } else { self.levels };
-        &self.parents()[usize::from(start)..]
+        Self { schema: self.schema.or(Some(schema)), ..self }
     }
 
     /// Marks requests whose caller [accepts](crate::Request::accepts_any_format) a response in another format.
     #[must_use]
     pub fn with_any_format(self) -> Self {
-        let mut id = self;
-        if let Some(place) = id.parents.get_mut(usize::from(id.levels)).filter(|_| !self.has_any_format()) {
-            *place = ANY_FORMAT;
-            id.levels += 1;
-        }
-        id
-    }
-
-    pub(crate) fn has_any_format(&self) -> bool {
-        self.parents.contains(&ANY_FORMAT)
+        Self { has_any_format: true, ..self }
     }
 
     /// Returns the schema that was [added](Self::with_schema).
@@ -131,7 +133,6 @@ impl TopicId {
         self.schema
     }
 
-    /// Returns the id for a topic and its parents, as another member has sent them.
     pub(crate) fn with_parents(key: TopicKey, parents: impl Iterator<Item = TopicKey>) -> Self {
         let mut id = Self::from_raw(key);
         for (place, key) in id.parents.iter_mut().zip(parents) {
@@ -141,22 +142,20 @@ impl TopicId {
         id
     }
 
-    /// Returns the id for the topic of a received message. The parents only count for [`is_under`](Self::is_under),
-    /// because messages have those with subscribers, not all.
-    pub(crate) fn received(key: TopicKey, parents: impl Iterator<Item = TopicKey>) -> Self {
-        let mut id = Self::from_raw(key);
-        id.parents.iter_mut().zip(parents).for_each(|(place, key)| *place = key);
-        id
-    }
-
-    /// Returns the number of parent topics, without the other ids that travel among them.
-    pub(crate) fn count_prefixes(&self) -> usize {
-        let before_schema = &self.parents()[..self.parents().len() - self.schema_ids().len()];
-        before_schema.len() - usize::from(before_schema.last() == Some(&ANY_FORMAT))
-    }
-
     pub(crate) fn parents(&self) -> &[TopicKey] {
         self.parents.get(..usize::from(self.levels)).unwrap_or_default()
+    }
+
+    /// Returns the topics whose subscribers receive this one: itself, and then its parents.
+    pub(crate) fn keys(&self) -> impl Iterator<Item = TopicKey> + Clone {
+        core::iter::once(self.key).chain(self.parents().iter().copied())
+    }
+
+    /// Returns whether messages with the two ids have the same header.
+    #[inline]
+    pub(crate) fn is_same(&self, other: &Self) -> bool {
+        let fields = |id: &Self| (id.key, id.levels, id.shape, id.schema.map(core::ptr::from_ref));
+        fields(self) == fields(other)
     }
 }
 
@@ -214,9 +213,11 @@ pub(crate) type DefaultFormat = Raw;
 
 impl<Q, A, F: FormatName> Topic<Q, A, F> {
     /// Creates a topic. If the name ends in `/`, it is the parent of all topics whose names start with it.
+    ///
+    /// A name has 1 to 255 bytes, and that of a parent has at most 7 levels. Subscribing to another one fails.
     #[must_use]
     pub const fn new(name: &'static str) -> Self {
-        Self { name, id: TopicId::new(name, F::NAME), given: (0, [0; NAME_MAX]), types: PhantomData }
+        Self { name, id: TopicId::with_name(name, F::NAME), given: (0, [0; NAME_MAX]), types: PhantomData }
     }
 
     /// Creates a topic from a name that is only known at run time, such as a setting. It is equal to the one from
@@ -224,7 +225,7 @@ impl<Q, A, F: FormatName> Topic<Q, A, F> {
     #[must_use]
     pub fn named(name: impl AsRef<str>) -> Self {
         let name = name.as_ref();
-        let mut topic = Self::from_id(TopicId::new(name, F::NAME));
+        let mut topic = Self::from_id(TopicId::with_name(name, F::NAME));
         if let Ok(len) = u8::try_from(name.len()) {
             topic.given.0 = len;
             topic.given.1[..name.len()].copy_from_slice(name.as_bytes());
@@ -244,7 +245,7 @@ impl<Q, A, F: FormatName> Topic<Q, A, F> {
         self.name
     }
 
-    /// Returns the name, also that of a [`named`](Self::named) topic if it has at most 255 bytes.
+    /// Returns the name, also that of a [`named`](Self::named) topic.
     #[must_use]
     pub fn as_str(&self) -> &str {
         match &self.given {
@@ -420,7 +421,7 @@ impl<T: serde::Serialize + serde::de::DeserializeOwned> Format<T> for Postcard {
     fn encode_message(value: &T, topic: &mut TopicId) -> Result<Bytes, CodecError> {
         let Some(schema) = topic.schema() else { return Self::encode(value) };
         let (bytes, shape) = check::encode_message(value, schema).map_err(CodecError)?;
-        topic.set_shape(shape);
+        topic.shape = Some(shape);
         Ok(bytes.into())
     }
 
@@ -452,7 +453,7 @@ mod tests {
         let parent = TopicId::new("a/", "raw");
         assert!(id.is_under(parent) && id.is_under(id) && !parent.is_under(id));
         assert!(!id.is_under(TopicId::new("a/", "json")) && !id.is_under(TopicId::from_raw(0)));
-        assert_eq!(TopicId::new("1/2/3/4/5/6/7/8/9/10", "raw").parents().len(), LEVELS_MAX - 1);
+        assert_eq!(TopicId::new("1/2/3/4/5/6/7/8/9/10", "raw").parents().len(), PARENTS_MAX);
     }
 
     #[test]

@@ -83,5 +83,6 @@ fn the_error_of_a_nested_call_or_message_refuses_the_request() {
 fn a_request_that_is_declined_with_busy_goes_to_the_next_member() {
     let (runs, kind) = runs_with(|_| async { CallErrorKind::Busy.into() });
     assert!(runs >= 3, "{runs}");
-    assert_eq!(kind, Some(CallErrorKind::Busy));
+    // The last attempt can be on its way at the deadline.
+    assert!(matches!(kind, Some(CallErrorKind::Busy | CallErrorKind::TimedOut)), "{kind:?}");
 }

@@ -7,6 +7,7 @@ use std::time::Duration;
 use adapter_sim::error::Loss;
 use adapter_sim::talk::{
     CallError, CallErrorKind, CallOptions, Dest, LockConfig, Stamp, SubscribeOptions, Topic, TypedCallEvent,
+    WhenFull,
 };
 use adapter_sim::{Cluster, Name, Outcome, Rng, check};
 use futures_core::Stream;
@@ -228,7 +229,8 @@ fn lost_messages_to_a_served_topic_are_a_warning_each_time_their_number_gains_a_
     let logging = subscriber.finish().set_default();
     let mut cluster = Cluster::new(8);
     cluster.spawn("alice", |cluster| async move {
-        let mut requests = cluster.requests(&JOBS, SubscribeOptions::new().max_messages(1))?;
+        let mut requests = cluster
+            .requests(&JOBS, SubscribeOptions::new().max_messages(1).when_full(WhenFull::DropOldest))?;
         // The inbox holds one of two messages, so each round is a loss of its own.
         for job in 0..120 {
             cluster.tell(Dest::All, &JOBS, &job)?;

@@ -14,7 +14,7 @@ use smol::channel::{self, Sender};
 use smol::future::FutureExt;
 use smol::lock::Semaphore;
 use smol::{Async, Timer};
-use swim_talk::{Bytes, CallError, CallErrorKind, Dest, FormatName, Raw, Topic, TopicId};
+use swim_talk::{Bytes, CallError, CallErrorKind, Dest, FormatName, Raw, SendError, Topic, TopicId};
 
 use crate::adapter::Handle;
 use crate::bridge::{self, OTHER_SYSTEM, Subscription};
@@ -115,9 +115,18 @@ fn topic(method: &str) -> TopicId {
 /// Forwards the notification of a client. It is not published, because it must run the handlers of the method.
 fn notify(ours: &Handle, method: &str, arguments: &[u8]) {
     let topic: Topic<Bytes, Bytes, Raw> = Topic::named(topic_name(method));
-    // A client cannot be made to wait over UDP.
-    if ours.tell(Dest::All, &topic, &Bytes::copy_from_slice(arguments)).is_err() {
-        Loss::Internal.add(1);
+    let body = Bytes::copy_from_slice(arguments);
+    match ours.tell(Dest::All, &topic, &body) {
+        Ok(_) => {}
+        // A client cannot be made to wait over UDP. Only the members without room lose the notification.
+        Err(SendError::Full) if !ours.with(|talk, _| talk.is_joining()) => {
+            for member in ours.with(|talk, now| talk.subscribers(now, topic.id())) {
+                if ours.tell(Dest::One(member), &topic, &body).is_err() {
+                    Loss::Internal.add(1);
+                }
+            }
+        }
+        Err(_) => Loss::Internal.add(1),
     }
 }
 
@@ -330,6 +339,8 @@ fn decode_fault(fault: &cbor::Fault<'_>) -> CallError {
 #[cfg(test)]
 mod tests {
     use smol::future::block_on;
+    use swim_core::Keyring;
+    use swim_talk::{SubscribeOptions, WhenFull};
 
     use super::*;
     use crate::bridge::tests::{member, soon};
@@ -346,6 +357,29 @@ mod tests {
         let _service = ours.serve(&topic, 1, handler).expect("a service");
         notify(&ours, "add", b"\x82\x01\x02");
         assert_eq!(block_on(soon(calls.recv())), Ok(Bytes::from_static(b"\x82\x01\x02")));
+    }
+
+    #[test]
+    fn a_member_with_a_full_inbox_keeps_no_notification_from_the_others() {
+        let ours = member();
+        let other = adapter_smol::talk::member("tests", "reader", Keyring::plain()).bind("127.0.0.1:0");
+        let (other, _) = other.join(ours.local_addr().to_string()).spawn().expect("a member");
+        let topic: Topic<Bytes, Bytes, Raw> = Topic::new("cbor/add");
+        let options = SubscribeOptions::new().max_messages(1).when_full(WhenFull::Wait);
+        let _unread = ours.subscribe(&[&topic], options).expect("a subscription");
+        let mut read = other.subscribe(&[&topic], SubscribeOptions::new()).expect("a subscription");
+        block_on(soon(async {
+            while ours.with(|talk, now| talk.subscribers(now, topic.id())).len() < 2 {
+                Timer::after(Duration::from_millis(10)).await;
+            }
+        }));
+        let lost = Loss::Internal.total();
+        for number in 0..3 {
+            notify(&ours, "add", &[0x81, number]);
+            let message = block_on(soon(read.receive())).expect("a message");
+            assert_eq!(message.value, Ok(Bytes::from(vec![0x81, number])));
+        }
+        assert!(Loss::Internal.total() > lost, "the full inbox has refused some");
     }
 
     #[test]

@@ -89,9 +89,20 @@ pub(crate) struct EventArgs {
 pub(super) fn event(args: &EventArgs) -> Result<(), Problem> {
     let payload = args.payload.read()?;
     let mut node = args.client.connect()?;
+    let alive = MembersFiltered { status: "alive".into(), ..MembersFiltered::default() };
+    let members = members::list(&mut node, &alive)?;
+    let skipped: Vec<&str> =
+        members.iter().filter(|member| member.other_version).map(|member| member.name.as_str()).collect();
     node.event(&args.name, &payload, !args.no_coalesce).map_err(failed)?;
-    args.client
-        .print(|| format!("sent {} to all members", printable(&args.name)), || json!({"sent": args.name}))
+    let sent = format!("sent {} to all members", printable(&args.name));
+    if skipped.is_empty() {
+        return args.client.print(|| sent, || json!({"sent": args.name}));
+    }
+    let names = text::abbreviate(skipped.iter().copied());
+    warn(&format!(
+        "members with another version of messaging do not receive the event: {names}; upgrade all members to the same release"
+    ));
+    args.client.print(|| format!("{sent} except {names}"), || json!({"sent": args.name, "except": skipped}))
 }
 
 #[derive(Debug, clap::Args)]

@@ -120,13 +120,10 @@ impl Messages {
         let (internal, time) = Default::default();
         let reported = Arc::new(Mutex::new(Latest::new(REPORTED_MAX)));
         let mut messages = Self { handle, feed, output, internal, time, reported, is_disabled: false };
-        let topics = [EVENTS, QUERIES].map(|name| TopicId::new(name, Raw::NAME));
+        let topics = [EVENTS, QUERIES].map(|name| (TopicId::new(name, Raw::NAME), name));
         let rules = SubscribeOptions::new().max_active(ACTIVE_MAX);
-        match messages.handle.with(|talk, now| talk.open(now, &topics, rules)) {
+        match messages.handle.with(|talk, now| talk.open_named(now, &topics, rules)) {
             Ok(inbox) => {
-                for name in [EVENTS, QUERIES] {
-                    messages.handle.with(|talk, _| talk.name_inbox(inbox, name));
-                }
                 let reader = messages.clone();
                 tasks::spawn(async move { reader.read(inbox).await }).detach();
             }

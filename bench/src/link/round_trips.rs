@@ -128,13 +128,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_simulated_call_takes_four_round_trips_at_first_and_then_one() {
+    fn a_simulated_call_takes_three_round_trips_at_first_and_then_one() {
         let times = |millis| {
             let round_trip = Duration::from_millis(millis);
             Times::of_runs(round_trip.as_secs_f64(), &[simulate_run(1, round_trip).unwrap()])
         };
         let (short, long) = (times(2), times(200));
         let counts = [1, 2].map(|scenario| format!("{:.1}", long.round_trips_beyond(&short, scenario)));
-        assert_eq!(counts, ["4.0", "1.0"]);
+        assert_eq!(counts, ["3.0", "1.0"]);
     }
 }

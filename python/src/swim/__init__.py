@@ -15,7 +15,7 @@ Values are encoded as JSON, which programs in other languages can read. `bytes` 
 
 from swim._swim import __version__
 from swim.cluster import Cluster, member
-from swim.faults import CallError, Expired, LockLost, Refused, TimedOut, Unanswered
+from swim.faults import CallError, Expired, Full, LockLost, Refused, TimedOut, Unanswered
 from swim.locks import Lease, LockInfo
 from swim.serving import Caller, Request, caller, request
 from swim.stores import Store, StoreChange
@@ -29,6 +29,7 @@ __all__ = [
     "Cluster",
     "Event",
     "Expired",
+    "Full",
     "Lease",
     "LockInfo",
     "LockLost",

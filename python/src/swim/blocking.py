@@ -104,6 +104,7 @@ class Cluster(Running):
 
     ask = _calls(swim.Cluster.ask)
     publish = _calls(swim.Cluster.publish)
+    send = _calls(swim.Cluster.send)
     flush = _calls(swim.Cluster.flush)
     submit = _starts(swim.Cluster.ask)
     submit.__doc__ = """Like `ask`, but returns a `concurrent.futures.Future` immediately.

@@ -77,7 +77,7 @@ def member(
     tolerated_pause: float | None = None,
     watch_exits: bool = True,
     max_value: int = 1 << 30,
-    backpressure_window: int = 1 << 20,
+    backpressure_window: int = 8 << 20,
     leave_within: float | None = None,
     cleanup_within: float = unwinding.CLEANUP_WITHIN,
     lock_voters: Names = (),
@@ -114,8 +114,8 @@ def member(
     `watch_exits`: keep idle connections to two members, to detect a process exit immediately.
 
     `max_value`: the maximum length of an encoded value that this member sends or accepts: 1 MiB to 2 000 MiB.
-    `backpressure_window`: the unread bytes at which a publisher waits for a subscription of this member: 1 to 64 MiB.
-    For a distant publisher, use twice the bandwidth times the round trip.
+    `backpressure_window`: the bytes that each sender may have on their way to this member: 1 to 64 MiB. They still
+    arrive once an inbox is full. For a distant publisher, use twice the bandwidth times the round trip.
 
     `leave_within`: the seconds for a leave, also at SIGTERM. See `Cluster.leave` for the details.
     `cleanup_within`: the seconds that a task may continue its cleanup after SIGTERM, once the program has cancelled it,
@@ -679,19 +679,27 @@ class Cluster(Running):
         return is_json, body + b" " if is_json else body
 
     async def publish(self, topic: str | Topic[Q, Any], value: Q | None = None) -> int:
-        """Send a message to all subscribers. Waits for the join, and for those with `wait`.
+        """Send a message to all subscribers. Waits for the join, and while one has no room; see `subscribe`.
 
-        Returns the number of members that subscribe to the topic or serve it.
+        Returns the number of members that subscribe to the topic, or serve it with `published`.
         """
         topic = topic_of(topic)
         return await self._messages.publish(topic.name, *self._encode(topic, value))
+
+    async def send(self, topic: str | Topic[Q, Any], value: Q | None = None, *, to: Names) -> int:
+        """Like `tell`, but waits for the join, and while a receiver has no room; see `subscribe`.
+
+        If the task is cancelled while it waits, no member gets the message.
+        """
+        topic, names = topic_of(topic), names_of(to)
+        return await self._messages.send(topic.name, *self._encode(topic, value), names)
 
     @overload
     def subscribe(
         self,
         topic: Topic[Q, Any],
         *,
-        wait: bool = False,
+        wait: bool | None = None,
         coalesce: bool = False,
         replay: bool = False,
         losses: Literal[False] = False,
@@ -702,7 +710,7 @@ class Cluster(Running):
         self,
         topic: str,
         *,
-        wait: bool = False,
+        wait: bool | None = None,
         coalesce: bool = False,
         replay: bool = False,
         losses: Literal[False] = False,
@@ -713,7 +721,7 @@ class Cluster(Running):
         self,
         topic: str | Topic[Q, Any],
         *,
-        wait: bool = False,
+        wait: bool | None = None,
         coalesce: bool = False,
         replay: bool = False,
         losses: bool,
@@ -723,15 +731,21 @@ class Cluster(Running):
         self,
         topic: str | Topic[Any, Any],
         *,
-        wait: bool = False,
+        wait: bool | None = None,
         coalesce: bool = False,
         replay: bool = False,
         losses: bool = False,
     ) -> Stream[Any]:
         """Subscribe to a topic, or to all topics below it if it ends in `/`. Dropping the stream ends the subscription.
 
-        A slow reader loses its oldest messages. With `wait`, publishers wait for it instead. `coalesce` keeps only the
-        latest message of each sender. `replay` starts with the broadcasts of the last ten minutes.
+        While 10 000 messages or 128 MiB are unread, `publish` and `send` wait, and `tell` raises `swim.Full`. After
+        10 s without a read, they continue, and new messages are lost until the next read. With `wait=True`, they wait
+        without a time limit. With `wait=False`, nobody waits, and a slow reader loses its oldest messages.
+
+        `coalesce` keeps only the latest message of each sender and topic, so nobody waits either. `replay` starts with
+        the broadcasts of the last ten minutes.
+
+        Raises `ValueError` if the name is empty, has more than 255 bytes, or ends in `/` and has more than 7 levels.
 
         Lost messages are counted in `missed` of the next one. With `losses`, each loss is an item instead, a
         `swim.Missed`, so the reader also wakes if no message follows.
@@ -786,8 +800,8 @@ class Cluster(Running):
         `swim.Refused`. Cancelling the returned task ends the service, and so does serving its topic again. In another
         thread, this method waits until the event loop has created that task.
 
-        A message from `tell` runs the handler, too, unless this member subscribes to its topic. With `published`, so
-        does one from `publish`: use that to process events with a handler instead of a loop over `subscribe`.
+        A message from `tell` or `send` runs the handler, too. With `published`, so does one from `publish`: use that
+        to process events with a handler instead of a loop over `subscribe`.
 
         A generator function sends several responses, as fast as its caller reads them with `ask_many`:
 

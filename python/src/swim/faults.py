@@ -49,5 +49,9 @@ class Expired(TimedOut, Unanswered):
     """The timeout has passed before any member accepted the request. Both a `TimedOut` and an `Unanswered`."""
 
 
+class Full(Unanswered):
+    """A receiver has no room for a message, so no member has received it. Try again later, or use `Cluster.send`."""
+
+
 class LockLost(CallError):
     """The lease of a lock has ended before its block, so another member may hold the lock."""

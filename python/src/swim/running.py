@@ -189,8 +189,9 @@ class Running:
 
         Before the join none is known, and the message waits for it.
 
-        While 128 MiB of values over 1 MiB are queued for a member, the next such value blocks this thread, for up to a
-        minute. To keep an event loop running, call `await cluster.flush()` between them, or use `asyncio.to_thread`.
+        Raises `swim.Full` while a receiver's inbox or the send queue to it is full. No member gets the message then.
+        `send` waits instead, so use it for many messages in a row. A value over 1 MiB first blocks this thread for up
+        to a minute, also if it runs an event loop.
         """
         topic, names = topic_of(topic), names_of(to)
         return self._messages.tell(topic.name, *self._encode(topic, value), names)

@@ -204,15 +204,11 @@ class Message(_Message[T]):
     is_proven: bool = False
     """Whether the sender was authenticated, which requires that both members have an identity.
 
-    Do not rely on the name of the sender otherwise. It is `False` for messages that other members forward: broadcasts,
-    and messages to more than 64 members.
+    Do not rely on the name of the sender otherwise. It is `False` for broadcasts, which other members may forward.
     """
 
     topic: str = ""
-    """Topic of the message, such as `room/12` for a subscriber of `room/`.
-
-    If a member in Rust sends on a name of more than 255 bytes, this is the subscribed topic, such as `room/`.
-    """
+    """Topic of the message, such as `room/12` for a subscriber of `room/`."""
 
     def __new__(cls, value: T, sender: str | None, missed: int, *, is_proven: bool = False, topic: str = "") -> Self:
         """Create a message, for tests."""
@@ -230,7 +226,7 @@ class Missed(NamedTuple):
     sender: str | None
     """Name of their sender, or `None` if it is not known."""
     topic: str
-    """Their topic if that is known, otherwise the subscribed one, such as `room/`."""
+    """Their topic, such as `room/12`. For broadcasts whose topic is not known, it is the subscribed one."""
 
 
 class Answer(NamedTuple, Generic[T]):

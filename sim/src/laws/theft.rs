@@ -70,7 +70,8 @@ pub(crate) fn lie(now: Instant) -> [u8; 24] {
     lie
 }
 
-fn time_of_lie(message: &[u8]) -> Option<Instant> {
+/// Returns when a thief has sent a message; `None` for one of a member.
+pub(crate) fn time_of_lie(message: &[u8]) -> Option<Instant> {
     let nanos = message.strip_prefix(b"lie ")?.get(12..)?.first_chunk()?;
     Some(Instant::from_nanos(u64::from_be_bytes(*nanos)))
 }

@@ -269,7 +269,7 @@ impl Draw {
     }
 
     fn reader(&mut self) -> &'static str {
-        self.rng.pick(&Reader::ALL).map_or("drops-oldest", |reader| reader.name())
+        self.rng.pick(&Reader::ALL).map_or("default", |reader| reader.name())
     }
 
     fn to(&mut self, from: NodeId) -> String {

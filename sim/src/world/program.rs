@@ -41,7 +41,7 @@ const COMPARISON: Duration = Duration::from_secs(4);
 const RETENTION: Duration = Duration::from_secs(600);
 
 /// All topics. A topic is identified by its index.
-pub(super) const TOPICS: [TopicId; 13] = [
+pub(super) const TOPICS: [TopicId; 12] = [
     TopicId::new("topics/0", "raw"),
     TopicId::new("topics/1", "raw"),
     TopicId::new("topics/2", "raw"),
@@ -52,7 +52,6 @@ pub(super) const TOPICS: [TopicId; 13] = [
     TopicId::new("topics/7", "raw"),
     TopicId::new("told", "raw"),
     TopicId::new("any", "raw"),
-    TopicId::new("uncounted", "raw"),
     TopicId::new("events", "raw"),
     TopicId::new("jobs", "raw"),
 ];
@@ -62,12 +61,10 @@ pub(crate) const PUBLISHED: u8 = 8;
 const TOLD: u8 = 8;
 /// Messages to any member.
 const ANY: u8 = 9;
-/// Messages that others relay to certain members, without a guarantee.
-const UNCOUNTED: u8 = 10;
 /// Broadcasts.
-const EVENTS: u8 = 11;
+const EVENTS: u8 = 10;
 /// Requests.
-const JOBS: u8 = 12;
+const JOBS: u8 = 11;
 
 /// Numbers of the members of a run by id.
 pub(crate) type Members = Rc<BTreeMap<MemberId, u32>>;
@@ -108,7 +105,7 @@ pub(crate) struct ProgramConfig {
     pub(crate) runs: Runs,
     /// Rules of the inboxes for published messages, which the members use in turn.
     pub(crate) inboxes: Vec<Reader>,
-    /// Maximum number of receivers without relays, if it differs from the default.
+    /// Maximum number of receivers without forwarders, if it differs from the default.
     pub(crate) max_direct: Option<u32>,
     /// Number of requests that a member handles at a time, if that is limited.
     pub(crate) handlers: Option<u32>,
@@ -128,7 +125,7 @@ impl ProgramConfig {
         Self { members: Rc::new(members), inboxes, max_direct, ..Self::default() }
     }
 
-    /// Returns the maximum number of receivers of a message that no other member forwards.
+    /// Returns the maximum number of receivers of a broadcast or a write that no other member forwards.
     pub(crate) fn max_direct(&self) -> usize {
         self.max_direct.map_or(TalkConfig::default().max_direct, |most| most as usize)
     }
@@ -189,8 +186,6 @@ pub struct Program {
     run: MemberRun,
     members: Members,
     runs: Runs,
-    /// Maximum number of receivers without relays.
-    max_direct: usize,
     inboxes: Inboxes,
     sendings: Vec<Sending>,
     calls: Calls,
@@ -239,10 +234,10 @@ impl Program {
         let member = programs.members.get(&node.local().name().id()).copied().unwrap_or(u32::MAX);
         programs.runs.start(&node.local());
         let run = MemberRun { member, run: programs.runs.number(&node.local()) };
-        let (mut config, max_direct) = (TalkConfig::default(), programs.max_direct());
-        config.max_direct = max_direct;
+        let mut config = TalkConfig::default();
+        config.max_direct = programs.max_direct();
         let index = member as usize % programs.inboxes.len().max(1);
-        let reader = programs.inboxes.get(index).copied().unwrap_or(Reader::DropsOldest);
+        let reader = programs.inboxes.get(index).copied().unwrap_or(Reader::Default);
         let mut talk = Talk::new(node, config).expect("settings in their ranges");
         let mut open =
             |topics: &[TopicId], rules| talk.open(now, topics, rules).expect("room for all topics");
@@ -256,8 +251,7 @@ impl Program {
             run,
             members: Rc::clone(&programs.members),
             runs: programs.runs.clone(),
-            max_direct,
-            inboxes: Inboxes::new(reader, published, others, jobs),
+            inboxes: Inboxes::new(now, reader, published, others, jobs),
             sendings: Vec::new(),
             calls: Calls::default(),
             jobs: Jobs::default(),
@@ -385,7 +379,7 @@ impl Program {
         loop {
             self.collect_ready();
             for number in std::mem::take(&mut self.ready) {
-                self.inboxes.wake(number);
+                self.inboxes.wake(now, number);
                 self.calls.wake(number);
                 self.jobs.wake(number);
                 self.sendings.iter_mut().for_each(|sending| sending.wake(number));

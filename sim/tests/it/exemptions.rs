@@ -1,8 +1,6 @@
 //! The laws of messages judge again after each fault, and beside it where it has no effect.
 
-use std::cell::Cell;
 use std::fs;
-use std::rc::Rc;
 
 use sim::Step;
 use sim::internal::{Exemption, Note};
@@ -120,7 +118,7 @@ fn a_restarted_publisher_waits_for_a_slow_reader() {
 
 #[depth::large_test]
 fn a_full_inbox_reports_the_losses_of_three_runs() {
-    let start = "cluster 2 with latecomers 1, inbox small\nrun 10 s\nread slowly n0 nothing for 40 s";
+    let start = "cluster 2 with latecomers 1, inbox keeps-ten\nrun 10 s\nread slowly n0 nothing for 40 s";
     let jobs = "launch n1\npublish n1 20\nfinish n1\nrun 10 s\n".repeat(3);
     assert_eq!(violated(&format!("{start}\n{jobs}run 20 s")), None);
 }
@@ -148,18 +146,17 @@ fn a_leave_right_after_a_loss_keeps_all_laws() {
 
 /// The receiver declares the sender dead just after its move. The reset goes to the old address, so the sender keeps writing.
 #[depth::large_test]
-fn a_false_death_exempts_what_is_written_until_the_sender_notices_the_reset() {
+fn a_false_death_at_the_receiver_loses_no_message() {
     let text = "cluster 2 with inbox waits\nat 0 s tell everyone -> everyone 150 every 60 ms\nat 1 s readdress n1\n\
                 at 10 s read slowly n0 nothing for 0 s";
     let scenario = Scenario::parse("test", text, None).expect("a valid scenario");
     let outcome = scenario.run(8_200_480, Vec::new(), Vec::new(), &mut |_| {});
     assert_eq!(outcome.explanation, None, "seed 8200480");
-    assert!(outcome.judgements.needed("wait", Exemption::FalseDeath) > 0, "seed 8200480");
+    assert_eq!(outcome.judgements.needed("wait", Exemption::FalseDeath), 0, "seed 8200480");
 }
 
-/// Each repetition of the last sequence numbers is lost, and the final one is due while the lane accepts no message.
 #[test]
-fn a_loss_is_reported_after_a_minute_of_broken_connections() {
+fn no_message_is_lost_in_a_minute_of_broken_connections() {
     let text = "cluster 2 sealed with seed 8500380, watches\nrun 10 s\nat 0 ms tell n0 -> n1 10\n\
                 at 0 ms streams reset 19 % for 55.059 s\nat 400 ms readdress n1\nat 0 ms tell n1 -> n0\n\
                 at 70 s tell n0 -> n1\nrun 10 s";
@@ -221,124 +218,80 @@ fn accidents_of_connections_between_running_members_need_no_exemption() {
     }
 }
 
+/// More members than `max_direct` receive these messages.
 #[depth::large_test]
-fn a_forwarded_message_may_be_overtaken_when_a_receiver_joins() {
-    let text = "cluster 4 with seed 77002194, max_direct 2, links loss 8 %\n\
-                at 160.945 s leave n1 with a job of 0 ms down 126 ms\n\
-                at 161.16 s tell everyone -> everyone 70 every 105 ms\nexpect recovery";
-    let scenario = Scenario::parse("test", text, None).expect("a valid scenario");
-    let outcome = scenario.run(77_002_194, Vec::new(), Vec::new(), &mut |_| {});
-    assert_eq!(outcome.explanation, None, "seed 77002194");
-    assert_eq!(outcome.judgements.needed("done", Exemption::StalledForward), 0, "seed 77002194");
-    assert!(outcome.judgements.needed("done", Exemption::OvertakenForward) > 0, "seed 77002194");
-}
-
-#[depth::large_test]
-fn a_slow_route_may_drop_a_forwarded_message() {
-    let outcome =
-        run("cluster 5 with max_direct 2\nrun 10 s\npublish n1\nrun 1 s\nthrottle 32 KB for 100 s\n\
-                       publish n1 1 of 1 MB\nrun 300 s\nexpect recovery");
-    assert_eq!(outcome.explanation, None);
-    assert!(outcome.judgements.needed("done", Exemption::StalledForward) > 0);
-}
-
-/// The forwarder has filled its queues with its own messages. `n3` has not heard of the series, so it reports no loss.
-#[depth::large_test]
-fn a_forwarder_with_a_full_queue_may_drop_a_message() {
-    let text = "cluster 8 with seed 77004180, max_direct 2, inbox coalesces, inbox coalesces, inbox coalesces, watches, \
-                links 1 ms loss 8 %\nrun 10 s\nat 53.569 s tell everyone -> everyone 138 of 8 B every 21 ms\n\
-                at 53.569 s publish n5 2 of 338679 B on 6 topics\nat 53.569 s publish n4 2 of 283522 B on 8 topics\n\
-                at 53.569 s publish n1 7 of 92564 B on 2 topics\nat 53.673 s publish n6 27 of 8 B on 8 topics\n\
-                at 53.673 s publish n0 145 of 2475 B on 7 topics\nat 53.673 s publish n6 11 of 636 B on 1 topics\n\
-                at 64.086 s tell everyone -> everyone 124 of 8 B every 24 ms\nexpect recovery";
-    let scenario = Scenario::parse("test", text, None).expect("a valid scenario");
-    let outcome = scenario.run(77_004_180, Vec::new(), Vec::new(), &mut |_| {});
-    assert_eq!(outcome.explanation, None, "seed 77004180");
-    assert!(outcome.judgements.needed("done", Exemption::FullQueue) > 0, "seed 77004180");
-}
-
-/// A later join would count as `overtaken-forward`, which comes first.
-#[depth::large_test]
-fn a_join_exempts_no_forwarded_message_that_was_missed_before() {
-    let outcome = run("cluster 5 with max_direct 2\nat 0 s publish n1\nat 1 s publish n1\n\
-                       at 0 s partition n3 | n4 for 2 s\nrun 60 s\nadd 1\nrun 10 s\nexpect recovery");
-    assert_eq!(outcome.explanation, None);
-    let needed = |exemption| outcome.judgements.needed("done", exemption);
-    assert_eq!([Exemption::StalledForward, Exemption::OvertakenForward].map(needed), [1, 0]);
-}
-
-/// Returns the law that a known issue violates, and a scenario in which it does so for some seed.
-fn reproduction(issue: Exemption) -> (&'static str, &'static str) {
-    match issue {
-        Exemption::LostForward => (
-            "count",
-            "cluster 4 with max_direct 2\nrun 10 s\npublish n2\nrun 500 ms\npublish n2\nreset n0\nflush n2\nfinish n2\n\
-             expect recovery",
-        ),
-        Exemption::OvertakenForward => (
-            "done",
-            "cluster 4 with max_direct 2, links loss 6 %\nat 0 s tell everyone -> everyone 3 every 15 ms\n\
-             at 0 s leave n3 with a job of 0 s\nexpect recovery",
-        ),
-        Exemption::DroppedFarewell => (
-            "count",
-            "cluster 2\nrun 10 s\nthrottle 32 KB for 5 s\ntell n1 -> n0 1 of 1 MB\nlinks loss 60 %\nfinish n1 within 500 ms\n\
-             run 10 s\nexpect recovery",
-        ),
-        Exemption::StalledForward => (
-            "done",
-            "cluster 5 with max_direct 2\nat 0 s publish n1\nat 1 s publish n1\nat 0 s partition n3 | n4 for 2 s\n\
-             expect recovery",
-        ),
-        _ => panic!("the known issue {} needs a scenario here", issue.name()),
-    }
-}
-
-#[depth::large_test]
-fn each_known_issue_still_violates_its_law() {
-    for &issue in Exemption::ALL.iter().filter(|&&it| it.is_known_issue() && it != Exemption::RaisedEpoch) {
-        let (law, text) = reproduction(issue);
+fn messages_to_many_members_survive_joins_leaves_and_slow_links() {
+    for text in [
+        "cluster 4 with max_direct 2, links loss 6 %\nat 0 s tell everyone -> everyone 3 every 15 ms\n\
+         at 0 s leave n3 with a job of 0 s\nexpect recovery",
+        "cluster 4 with max_direct 2\nrun 10 s\npublish n2\nrun 500 ms\npublish n2\nreset n0\nflush n2\nfinish n2\n\
+         expect recovery",
+        "cluster 5 with max_direct 2\nat 0 s publish n1\nat 1 s publish n1\nat 0 s partition n3 | n4 for 2 s\n\
+         expect recovery",
+        "cluster 5 with max_direct 2\nrun 10 s\npublish n1\nrun 1 s\nthrottle 32 KB for 100 s\npublish n1 1 of 1 MB\n\
+         run 300 s\nexpect recovery",
+    ] {
         let scenario = Scenario::parse("test", text, None).expect("a valid scenario");
-        let violates = |seed| {
+        for seed in depth::cases(0..20) {
             let outcome = scenario.run(seed, Vec::new(), Vec::new(), &mut |_| {});
             assert_eq!(outcome.explanation, None, "seed {seed}:\n{text}");
-            outcome.judgements.needed(law, issue) > 0
-        };
-        assert!(
-            (0..20).any(violates),
-            "{} is fixed: remove the exemption, and its entry in Known issues",
-            issue.name()
-        );
+        }
     }
+}
+
+#[test]
+fn only_an_inbox_with_the_default_policy_loses_messages_in_a_long_pause() {
+    let excused = |inbox, seconds| {
+        let outcome = run(&format!(
+            "cluster 2 with inbox {inbox}\nrun 10 s\nread slowly n0 nothing for {seconds} s\n\
+             tell n1 -> everyone 30 of 1 MB every 600 ms\nrun 20 s\nflush n1\nrun 10 s\npublish n1\nrun 1 s"
+        ));
+        assert_eq!(outcome.explanation, None);
+        outcome.judgements.needed("wait", Exemption::LongPause) > 0
+    };
+    assert_eq!([excused("default", 9), excused("default", 20), excused("waits", 20)], [false, true, false]);
+}
+
+#[depth::large_test]
+fn a_publisher_skips_a_reader_with_a_full_queue_only_after_thirty_seconds_of_silence() {
+    let is_skipped = |seconds| {
+        let outcome = run(&format!(
+            "cluster 2 with inbox waits\nrun 10 s\nstreams reset 100 % for {seconds} s\npublish n1 12 of 1 MB\n\
+             run 70 s\nexpect recovery"
+        ));
+        assert_eq!(outcome.explanation, None);
+        outcome.judgements.needed("wait", Exemption::Silence) > 0
+    };
+    assert_eq!([20, 60].map(is_skipped), [false, true]);
+}
+
+#[depth::large_test]
+fn the_count_of_missed_messages_is_exact_unless_a_partition_ends_the_session() {
+    let is_too_high = |minutes| {
+        let outcome = run(&format!(
+            "cluster 3 with links 50 ms\nrun 10 s\ntell n1 -> everyone 100 every 50 ms\nrun 2 s\n\
+             isolate n0 for {minutes} min\nrun 13 min\nexpect recovery"
+        ));
+        assert_eq!(outcome.explanation, None);
+        outcome.judgements.needed("count", Exemption::LongDeath) > 0
+    };
+    assert_eq!([8, 12].map(is_too_high), [false, true]);
 }
 
 /// A thief claims a later epoch of a member, which raises its epoch to refute that. The laws of messages do not judge beside
-/// a thief, and a raise after its ban is rare, so this test reads the notes itself.
+/// a thief, so this test reads the notes itself.
 #[depth::large_test]
-fn a_raised_epoch_still_reports_messages_that_were_read() {
+fn a_raised_epoch_reports_no_message_as_missed() {
     let text = "cluster 4 sealed with identities\nrun 10 s\ntell everyone -> everyone 5\nrun 1 s\ncrash n2\n\
                 steal n2 every 10 ms for 2 s\nrun 2 s\nban n2 at n0\nrun 10 s";
     let scenario = Scenario::parse("test", text, None).expect("a valid scenario");
-    let counts_again = |seed| {
-        let found = Rc::new(Cell::new(false));
-        let shared = Rc::clone(&found);
+    for seed in depth::cases(0..20) {
         let watcher = move |step: &Step<'_, Program>| {
-            if let [earlier @ .., Note::Missed { from: sender, topic: 0, count: 5 }] = step.machine.notes() {
-                let has_read = |wanted| {
-                    earlier.iter().any(|note| {
-                        matches!(*note, Note::Read { from, topic: 0, number, .. } if (from.member, number) == (*sender, wanted))
-                    })
-                };
-                shared.set(shared.get() || (1..=5).all(has_read));
-            }
+            let note = step.machine.notes().last();
+            assert!(!matches!(note, Some(Note::Missed { .. })), "seed {seed}: {note:?}");
             Ok(())
         };
         let outcome = scenario.run(seed, Vec::new(), vec![Box::new(watcher)], &mut |_| {});
         assert_eq!(outcome.explanation, None, "seed {seed}:\n{text}");
-        found.get()
-    };
-    assert!(
-        (0..20).any(counts_again),
-        "raised-epoch is fixed: remove the exemption, and its entry in Known issues"
-    );
+    }
 }

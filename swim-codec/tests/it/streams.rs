@@ -3,8 +3,8 @@
 use proptest::prelude::*;
 use swim_codec::limits::STREAM_FRAME_MAX;
 use swim_codec::{
-    BadFrameLength, Greeting, LinkMessage, LinkMessages, LinkOpen, Message, Nack, Nonce, PAYLOAD_OVERHEAD,
-    STREAM_PREFIX_LEN, SessionEnd, StreamDecoder,
+    BadFrameLength, FlowControl, Greeting, LinkMessage, LinkMessages, LinkOpen, Message, Nack, Nonce,
+    PAYLOAD_OVERHEAD, STREAM_PREFIX_LEN, SessionEnd, StreamDecoder,
 };
 
 use crate::samples::{any_message, cluster, header, keyrings, sealed};
@@ -138,18 +138,20 @@ proptest! {
     }
 
     #[test]
-    fn each_message_of_a_link_is_read_as_it_was_written(bytes in prop::collection::vec(any::<u8>(), 0..300), id: u32, left: u32, number: u64, is_tunnel: bool) {
+    fn each_message_of_a_link_is_read_as_it_was_written(bytes in prop::collection::vec(any::<u8>(), 0..300), id: u32, left: u32, number: u64, cause: u8, is_tunnel: bool) {
         let end = SessionEnd { run: number, counter: u64::from(id) + 1 };
         let messages = [
             LinkMessage::Chunk { id, left, bytes: &bytes },
             LinkMessage::Grant { id },
             LinkMessage::Abandon { id },
-            LinkMessage::Greeting(Greeting { own: end, known: None, is_tunnel }),
-            LinkMessage::Greeting(Greeting { own: end, known: Some(SessionEnd { run: !number, ..end }), is_tunnel }),
+            LinkMessage::Greeting(Greeting { own: end, known: None, forgotten: Some(end), uptime: 0, is_tunnel }),
+            LinkMessage::Greeting(Greeting { own: end, known: Some(SessionEnd { run: !number, ..end }), forgotten: None, uptime: u32::MAX, is_tunnel }),
             LinkMessage::Tunnel(swim_codec::MemberId::from_bytes(number.to_be_bytes())),
             LinkMessage::Packet { number, age: left },
             LinkMessage::Ack { next: number },
             LinkMessage::Probe,
+            LinkMessage::FlowControl(FlowControl { number, window: id, dropped: !number, cause, paused: bytes.as_chunks().0 }),
+            LinkMessage::FlowControl(FlowControl { number, window: left, dropped: 0, cause, paused: &[] }),
         ];
         for mut keyring in keyrings() {
             let mut frame = Vec::new();

@@ -278,6 +278,9 @@ pub enum RegisterError {
         "a member reads and serves at most 504 topics: a name that ends in / stands for all topics below it"
     )]
     TooManyTopics,
+    /// No message could reach the topic under its name.
+    #[error("the topic is invalid: {0}")]
+    InvalidTopic(&'static str),
     /// The name of a state channel is empty, or longer than [`CHANNEL_NAME_MAX`] bytes.
     #[error("the name of a state channel must have 1 to {CHANNEL_NAME_MAX} bytes, this one has {len}")]
     InvalidChannel {

@@ -438,6 +438,12 @@ impl Node {
         Some((self.member_by_id(member)?, time))
     }
 
+    /// Returns the time at which this node was created.
+    #[must_use]
+    pub(crate) fn started(&self) -> Instant {
+        self.cx.started
+    }
+
     /// Returns how often this node was declared dead while it was running. Members that believed it have dropped all
     /// streams to this node.
     #[must_use]

@@ -67,6 +67,13 @@ pub(crate) fn is_taken(error: io::ErrorKind) -> bool {
     error == io::ErrorKind::AddrInUse
 }
 
+/// Returns the number of file descriptors that this process may have open.
+#[cfg(feature = "talk")]
+pub(crate) fn descriptors_max() -> usize {
+    let limit = rustix::process::getrlimit(rustix::process::Resource::Nofile).current;
+    limit.and_then(|limit| limit.try_into().ok()).unwrap_or(usize::MAX)
+}
+
 pub(crate) fn path_addr(path: &[u8]) -> io::Result<SockAddr> {
     SockAddr::unix(to_path(path))
 }

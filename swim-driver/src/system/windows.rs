@@ -56,6 +56,12 @@ pub(crate) fn is_taken(error: io::ErrorKind) -> bool {
     matches!(error, io::ErrorKind::AddrInUse | io::ErrorKind::PermissionDenied)
 }
 
+/// Windows has no limit on the sockets of a process.
+#[cfg(feature = "talk")]
+pub(crate) fn descriptors_max() -> usize {
+    usize::MAX
+}
+
 pub(crate) fn path_addr(_: &[u8]) -> io::Result<SockAddr> {
     Err(io::ErrorKind::Unsupported.into())
 }

@@ -62,9 +62,9 @@ impl Handle<Talk> {
     /// Sends a message to all subscribers of the topic. It runs no handler, unless a service
     /// [asks for that](SubscribeOptions::messages_as_requests).
     ///
-    /// Waits for the [join](Self::joined), and while an inbox is full whose subscriber lets senders
-    /// [wait](swim_talk::WhenFull::Wait). Returns the number of members that subscribe to the topic or serve it, which
-    /// can be 0. The message is not sent before the future is polled, or if the future is dropped while it waits.
+    /// Waits for the [join](Self::joined), and while a subscriber [has no room](swim_talk::WhenFull). Returns the number of
+    /// members that subscribe to the topic, which can be 0. The message is not sent before the future is polled, or if the
+    /// future is dropped while it waits.
     ///
     /// # Errors
     ///
@@ -75,6 +75,52 @@ impl Handle<Talk> {
         topic: &Topic<Q, A, F>,
         value: &Q,
     ) -> impl Future<Output = Result<usize, SendError>> + Send + use<Q, A, F> {
+        self.send_when_ready(topic, value, Talk::publish)
+    }
+
+    /// Like [`tell`](Self::tell), but waits for the [join](Self::joined), and while a receiver [has no room](swim_talk::WhenFull).
+    ///
+    /// The message is not sent before the future is polled, or if the future is dropped while it waits. A borrowed condition,
+    /// as in [`Dest::Where`], selects among the members that are known at this call.
+    ///
+    /// ```
+    /// # use swim_driver::{Error, Handle};
+    /// # use swim_talk::{Dest, Talk, Topic};
+    /// # async fn example(cluster: Handle<Talk>) -> Result<(), Error> {
+    /// const ROWS: Topic<u64> = Topic::new("rows");
+    /// for row in 0..1_000_000 {
+    ///     cluster.send(Dest::named("follower"), &ROWS, &row).await?;
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// [`SendError`], but never [`Full`](SendError::Full).
+    pub fn send<Q, A, F: Format<Q>>(
+        &self,
+        to: Dest<'_>,
+        topic: &Topic<Q, A, F>,
+        value: &Q,
+    ) -> impl Future<Output = Result<usize, SendError>> + Send + use<Q, A, F> {
+        let id = topic.message_id();
+        let to = self.with(|talk, now| talk.keep_dest(now, to, id));
+        self.send_when_ready(topic, value, move |talk, now, id, name, body| {
+            talk.tell_named(now, Dest::Owned(&to), id, name, body)
+        })
+    }
+
+    /// Repeats `send` until it returns something other than [`SendError::Full`].
+    fn send_when_ready<Q, A, F: Format<Q>, S>(
+        &self,
+        topic: &Topic<Q, A, F>,
+        value: &Q,
+        send: S,
+    ) -> impl Future<Output = Result<usize, SendError>> + Send + use<Q, A, F, S>
+    where
+        S: Fn(&mut Talk, Instant, TopicId, &str, Bytes) -> Result<usize, SendError> + Send + Sync,
+    {
         let full_name = match topic.name() {
             "" => Cow::Owned(topic.as_str().into()),
             name => Cow::Borrowed(name),
@@ -84,7 +130,8 @@ impl Handle<Talk> {
         async move {
             let body = body.map_err(SendError::Codec)?;
             trace_message(name, &body);
-            let sent = poll_fn(|cx| shared.poll_publish(cx, topic, &full_name, &body)).await;
+            let send = |talk: &mut Talk, now| send(talk, now, topic, &full_name, body.clone());
+            let sent = poll_fn(|cx| shared.poll_send(cx, &topic, body.len(), send)).await;
             sent.map_err(|error| shared.explain_unsent(error))
         }
     }
@@ -124,8 +171,8 @@ impl Handle<Talk> {
         Ok(Subscription::new(self, self.open(|talk, now| talk.subscribe(now, topics, rules))?))
     }
 
-    /// Sends a message without a response, to subscribers or else to the handler of a member that serves the topic.
-    /// Returns the number of receivers, which can be 0.
+    /// Sends a message without a response, to the subscribers and the handler of each receiver. Returns the number of
+    /// receivers, which can be 0. It never waits: [`send`](Self::send) does.
     ///
     /// Before the [join](Self::joined) the message waits. One for many members returns 0 then, because none is known yet,
     /// so await the join before a loop that repeats it. A borrowed condition, as in [`Dest::Where`], does not wait.
@@ -143,7 +190,8 @@ impl Handle<Talk> {
     ///
     /// # Errors
     ///
-    /// [`SendError`], if the message cannot be queued.
+    /// [`SendError`], if the message cannot be queued, such as [`Full`](SendError::Full) while a receiver has no room. No member
+    /// receives it then.
     pub fn tell<Q, A, F: Format<Q>>(
         &self,
         to: Dest<'_>,
@@ -404,9 +452,7 @@ impl Handle<Talk> {
         if state.has_ended() {
             return Err(RegisterError::Leaving);
         }
-        let service = self.shared().command(&mut state, |talk, now| {
-            talk.serve(now, topics, rules).inspect(|service| talk.read_only_requests(service.id()))
-        })?;
+        let service = self.shared().command(&mut state, |talk, now| talk.serve(now, topics, rules))?;
         state.replace_handlers(&ids, service.id());
         let is_replaced = is_handler.then(|| state.add_handler(ids[0], service.id()));
         Ok(Requests::new(self, service, is_replaced))
@@ -534,27 +580,24 @@ impl Shared<Talk> {
         Poll::Pending
     }
 
-    fn poll_publish(
+    fn poll_send(
         &self,
         cx: &mut Context<'_>,
-        topic: TopicId,
-        name: &str,
-        body: &Bytes,
+        topic: &TopicId,
+        len: usize,
+        send: impl FnOnce(&mut Talk, Instant) -> Result<usize, SendError>,
     ) -> Poll<Result<usize, SendError>> {
         let sent = self.send(|state, now| {
-            if state.batching.should_pause(body.len()) {
+            if state.batching.should_pause(len) {
                 state.wake_driver_by(Instant::ZERO);
                 state.deferred.wake([cx.waker().clone()]);
                 return Poll::Pending;
             }
-            let sent = if state.machine.is_joining() {
-                Err(SendError::Full)
-            } else {
-                state.machine.publish(now, topic, name, body.clone())
-            };
+            let sent =
+                if state.machine.is_joining() { Err(SendError::Full) } else { send(&mut state.machine, now) };
             match sent {
                 Err(SendError::Full) => {
-                    let room = state.machine.wait_for_room(now, topic);
+                    let room = state.machine.wait_for_room(now, *topic);
                     state.wait_until_ready(room, cx.waker());
                     Poll::Pending
                 }

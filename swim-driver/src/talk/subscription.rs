@@ -77,6 +77,8 @@ pub enum TypedDelivery<Q> {
         from: MemberId,
         /// A subscribed topic, or one [below](TopicId::is_under) it.
         topic: TopicId,
+        /// Its name; see [`Message::topic_name`](swim_talk::Message::topic_name).
+        topic_name: Option<Arc<str>>,
         /// The message.
         value: Q,
     },
@@ -86,6 +88,8 @@ pub enum TypedDelivery<Q> {
         from: MemberId,
         /// The topic.
         topic: TopicId,
+        /// Its name; see [`Message::topic_name`](swim_talk::Message::topic_name).
+        topic_name: Option<Arc<str>>,
         /// Number of lost messages.
         count: u64,
     },
@@ -93,6 +97,8 @@ pub enum TypedDelivery<Q> {
     Unreadable {
         /// The sender.
         from: MemberId,
+        /// The name of its topic; see [`Message::topic_name`](swim_talk::Message::topic_name).
+        topic_name: Option<Arc<str>>,
         /// The reason.
         error: CodecError,
     },
@@ -108,7 +114,7 @@ pub struct Received<Q> {
     pub is_proven: bool,
     /// A subscribed topic, or one [below](TopicId::is_under) it.
     pub topic: TopicId,
-    /// The name of a topic below the subscribed one: see [`Message::topic_name`](swim_talk::Message::topic_name).
+    /// Its name; see [`Message::topic_name`](swim_talk::Message::topic_name).
     pub topic_name: Option<Arc<str>>,
     /// The time of a broadcast. All members that sort broadcasts by stamp and sender get the same order.
     pub stamp: Option<Stamp>,
@@ -170,11 +176,11 @@ impl<Q, F: Format<Q>> Subscription<Q, F> {
         delivery: &Delivery,
         body: Bytes,
     ) -> Received<Q> {
-        let lost = |from, topic, loss| Received {
+        let lost = |from, topic, topic_name, loss| Received {
             from,
             is_proven: false,
             topic,
-            topic_name: None,
+            topic_name,
             stamp: None,
             value: Err(loss),
         };
@@ -183,7 +189,12 @@ impl<Q, F: Format<Q>> Subscription<Q, F> {
                 value: inbox.decode(message, body).map_err(|error| {
                     shared
                         .while_running(|talk, _| talk.report_unreadable(inbox.id(), message.from(), &error));
-                    Loss::Unreadable { from: message.from(), topic: message.topic(), error }
+                    Loss::Unreadable {
+                        from: message.from(),
+                        topic: message.topic(),
+                        topic_name: message.topic_name().cloned(),
+                        error,
+                    }
                 }),
                 from: message.from(),
                 is_proven: message.is_proven(),
@@ -192,12 +203,13 @@ impl<Q, F: Format<Q>> Subscription<Q, F> {
                 stamp: message.stamp(),
             },
             Delivery::Lost(
-                loss @ (Loss::Missed { from, topic, .. } | Loss::Unreadable { from, topic, .. }),
-            ) => lost(*from, *topic, loss.clone()),
+                loss @ (Loss::Missed { from, topic, topic_name, .. }
+                | Loss::Unreadable { from, topic, topic_name, .. }),
+            ) => lost(*from, *topic, topic_name.clone(), loss.clone()),
             other => {
                 let error = CodecError::new(&format_args!("this version does not support {other:?}"));
                 let (from, topic) = (MemberId::from_bytes([0; 8]), TopicId::from_raw(0));
-                lost(from, topic, Loss::Unreadable { from, topic, error })
+                lost(from, topic, None, Loss::Unreadable { from, topic, topic_name: None, error })
             }
         }
     }
@@ -215,11 +227,11 @@ impl<Q, F: Format<Q>> Stream for Subscription<Q, F> {
     type Item = TypedDelivery<Q>;
 
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        self.poll_with(cx, |Received { from, topic, value, .. }| match value {
-            Ok(value) => TypedDelivery::Message { from, topic, value },
-            Err(Loss::Missed { count, .. }) => TypedDelivery::Missed { from, topic, count },
-            Err(Loss::Unreadable { error, .. }) => TypedDelivery::Unreadable { from, error },
-            Err(other) => TypedDelivery::Unreadable { from, error: CodecError::new(&other) },
+        self.poll_with(cx, |Received { from, topic, topic_name, value, .. }| match value {
+            Ok(value) => TypedDelivery::Message { from, topic, topic_name, value },
+            Err(Loss::Missed { count, .. }) => TypedDelivery::Missed { from, topic, topic_name, count },
+            Err(Loss::Unreadable { error, .. }) => TypedDelivery::Unreadable { from, topic_name, error },
+            Err(other) => TypedDelivery::Unreadable { from, topic_name, error: CodecError::new(&other) },
         })
     }
 }

@@ -12,9 +12,8 @@ use alloc::boxed::Box;
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use bytes::Bytes;
-
 use crate::header::BroadcastHeader;
+use crate::subject::Subject;
 use crate::topic::TopicKey;
 
 /// Time for the response to a fetch to arrive.
@@ -61,9 +60,8 @@ pub(super) struct Unexplained {
 
 /// The broadcasts before the first one of an origin, which has not come at once.
 pub(super) struct BeforeFirst {
-    /// Topic and encoded parents of that one.
-    pub(super) topic: TopicKey,
-    pub(super) parents: Bytes,
+    /// Of that one.
+    pub(super) subject: Subject,
     pub(super) on_topic: u64,
     pub(super) on_others: u64,
 }
@@ -73,7 +71,7 @@ impl Tally {
     pub(super) fn on_delivery(
         &mut self,
         header: &BroadcastHeader,
-        parents: &Bytes,
+        subject: &Subject,
         Circumstances { lost, is_before_start }: Circumstances,
         was_fetched: impl FnOnce() -> bool,
     ) -> u64 {
@@ -92,7 +90,7 @@ impl Tally {
         if before_first > 0 && !is_before_start && (header.age >= LATE_MILLIS || was_fetched()) {
             let on_topic = count.saturating_sub(1 + lost_on_topic).min(before_first);
             let before =
-                BeforeFirst { topic, parents: parents.clone(), on_topic, on_others: before_first - on_topic };
+                BeforeFirst { subject: subject.clone(), on_topic, on_others: before_first - on_topic };
             self.unexplained.get_or_insert_default().before_first = Some(before);
         }
         if let Some((_, last)) = self.counts.iter_mut().find(|(known, _)| *known == topic) {
@@ -103,6 +101,16 @@ impl Tally {
             self.coverage = Coverage::SomeTopics;
         }
         lost_on_topic
+    }
+
+    /// Records lost broadcasts that were sent while this member ran.
+    pub(super) fn on_given_up(&mut self, lost: u64) {
+        if self.coverage == Coverage::NothingDelivered {
+            self.coverage = Coverage::SomeTopics;
+        }
+        let unexplained = self.unexplained.get_or_insert_default();
+        unexplained.count += lost;
+        unexplained.is_after_start = true;
     }
 
     /// Removes and returns the unexplained broadcasts that were certainly on the topic of this one.

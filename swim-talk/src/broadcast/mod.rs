@@ -9,8 +9,9 @@
 //!
 //! Each member keeps the broadcasts of that time in its [`store`]. [`progress`] decides when each is delivered, and when a missing one
 //! is given up, and [`losses`] which inboxes report that. [`sync`] finds and fetches the missing ones.
-//! [`numbering`] has the counters of the sender.
+//! [`numbering`] has the counters of the sender, and [`absent`] the members that it may have to tell of expired broadcasts.
 
+mod absent;
 mod losses;
 mod numbering;
 mod progress;
@@ -22,6 +23,7 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 use swim_core::{Instant, MemberId};
 
+use self::absent::Absent;
 use self::losses::{BeforeFirst, Circumstances};
 use self::numbering::Numbering;
 use self::store::{RETENTION, Store, StoreDeadline, Stored};
@@ -29,11 +31,12 @@ use self::sync::SyncState;
 use crate::context::Context;
 use crate::deadline::earliest;
 use crate::dest::SendError;
-use crate::header::names;
-use crate::header::{BroadcastHeader, Intent, Origin, Payload, Received, decode_topics, encode_topics};
-use crate::inbox::{Audience, Incoming, Position, Process, Source};
-use crate::message::{Run, Stamp};
-use crate::schema::SenderSchema;
+use crate::header::{BroadcastHeader, Origin};
+use crate::inbox::Incoming;
+use crate::loss_cause::LossCause;
+use crate::message::Stamp;
+use crate::payload::{Payload, Received};
+use crate::subject::Subject;
 use crate::topic::TopicId;
 
 /// Maximum length of a body, in bytes. Small, because every member stores it for ten minutes.
@@ -46,12 +49,13 @@ pub(crate) struct Broadcasts {
     started: Instant,
     numbering: Numbering,
     sync: SyncState,
+    absent: Absent,
     /// Number of broadcasts of this member since it began to join. They are stored, and sent after the join.
     before_join: u64,
 }
 
-// `numbering` and `sync` have bounded histories.
-budgets!(Broadcasts { returns: [store], stays: [started, numbering, sync, before_join] });
+// `numbering`, `sync` and `absent` have bounded histories.
+budgets!(Broadcasts { returns: [store], stays: [started, numbering, sync, absent, before_join] });
 
 impl Broadcasts {
     pub(crate) fn new(now: Instant) -> Self {
@@ -60,6 +64,7 @@ impl Broadcasts {
             started: now,
             numbering: Numbering::default(),
             sync: SyncState::default(),
+            absent: Absent::default(),
             before_join: 0,
         }
     }
@@ -83,11 +88,13 @@ impl Broadcasts {
         if cx.is_joining() && !self.store.has_room(origin, body.len()) {
             return Err(SendError::Full);
         }
-        let (ids, parents) = encode_topics(&names::with_parents(topic, name).collect::<Vec<_>>(), None);
-        let header = self.numbering.next(origin, topic.raw(), parents);
-        let stored = Stored::new(cx.now, header, ids, body);
+        let header = self.numbering.next(origin, topic.raw());
+        let stored = Stored::new(cx.now, header, Subject::new(topic, name), body);
         self.store.add(cx.now, stored.clone());
         self.evict(cx, origin);
+        if header.number == 1 {
+            self.note_absent(cx);
+        }
         if cx.is_joining() {
             self.before_join += 1;
         } else {
@@ -127,11 +134,12 @@ impl Broadcasts {
         sent
     }
 
-    pub(crate) fn on_broadcast(&mut self, cx: &mut Context, received: &Received, header: BroadcastHeader) {
+    pub(crate) fn on_broadcast(&mut self, cx: &mut Context, received: Received, header: BroadcastHeader) {
+        let Some(subject) = received.subject else { return violated!("a broadcast has a subject") };
         if header.origin == local_origin(cx) {
             self.numbering.skip_used(header.origin.epoch, header.number);
         }
-        let stored = Stored::new(cx.now, header, received.ids.clone(), received.body.clone());
+        let stored = Stored::new(cx.now, header, subject, received.body);
         if self.store.add(cx.now, stored) {
             self.numbering.follow_stamp(header.stamp);
             self.evict(cx, header.origin);
@@ -139,7 +147,7 @@ impl Broadcasts {
             self.start_sync(cx);
             let previous = header.number.saturating_sub(1);
             if let Some(first) = self.store.first_missing(header.origin, previous) {
-                self.fetch(cx, received.peer, header.origin, first, previous);
+                self.fetch(cx, received.from, header.origin, first, previous);
             }
         }
     }
@@ -183,7 +191,7 @@ impl Broadcasts {
 
     /// Delivers a broadcast, and reports this many before it as lost. This is the only place where broadcasts are given up.
     fn deliver_to_inboxes(&mut self, cx: &mut Context, stored: &Stored, lost: u64) {
-        let mut inboxes = cx.inboxes.subscribed_to(stored.topics());
+        let mut inboxes = cx.inboxes.receiving(&stored.subject.topic, None);
         let is_before_start = stored.expires < self.started + RETENTION;
         if is_before_start {
             inboxes.retain(|&inbox| cx.inboxes.replays(inbox));
@@ -192,28 +200,26 @@ impl Broadcasts {
         let was_fetched = || self.sync.has_fetched(stored.header.origin);
         let lost_on_topic =
             self.store.tally(cx.now, stored, Circumstances { lost, is_before_start }, was_fetched);
-        if lost_on_topic > 0 {
-            // An inbox that has the series sees the gap itself.
-            cx.inboxes.start_after_loss(cx.now, &inboxes, &incoming, lost_on_topic);
-        }
+        cx.report_missed(&inboxes, &incoming, lost_on_topic, LossCause::Expired);
         cx.deliver(&inboxes, incoming);
         cx.inboxes.recycle(inboxes);
     }
 
-    /// Reports the lost broadcasts of an origin that no series of an inbox shows.
+    /// Reports the lost broadcasts of an origin that no later one has explained.
     fn report_unexplained(&mut self, cx: &mut Context, origin: Origin) {
         let Some(unexplained) = self.store.take_unexplained(cx.now, origin) else { return };
         let mut after_start = if unexplained.is_after_start { unexplained.count } else { 0 };
         let before_start = unexplained.count - after_start;
-        if let Some(BeforeFirst { topic, parents, on_topic, on_others }) = unexplained.before_first {
-            for inbox in cx.inboxes.subscribed_to(core::iter::once(topic).chain(decode_topics(&parents))) {
-                cx.report_lost_broadcasts(inbox, origin, Some((topic, &parents)), on_topic);
-            }
+        if let Some(BeforeFirst { subject, on_topic, on_others }) = unexplained.before_first {
+            let inboxes = cx.inboxes.receiving(&subject.topic, None);
+            let like =
+                Incoming { stamp: Some(Stamp(0)), ..Incoming::new(origin.member(), subject, Bytes::new()) };
+            cx.report_missed(&inboxes, &like, on_topic, LossCause::Expired);
             after_start += on_others;
         }
         for inbox in cx.inboxes.ids() {
             let count = if cx.inboxes.replays(inbox) { after_start + before_start } else { after_start };
-            cx.report_lost_broadcasts(inbox, origin, None, count);
+            cx.report_unknown(inbox, origin.member(), count);
         }
     }
 
@@ -223,7 +229,7 @@ impl Broadcasts {
             return;
         }
         for stored in self.store.delivered() {
-            if cx.inboxes.subscribed_to(stored.topics()).contains(&inbox) {
+            if cx.inboxes.receiving(&stored.subject.topic, None).contains(&inbox) {
                 cx.deliver(&[inbox], incoming(&stored));
             }
         }
@@ -237,7 +243,10 @@ impl Broadcasts {
     pub(crate) fn handle_timeout(&mut self, cx: &mut Context) {
         while let Some(deadline) = self.store.take_due(cx.now) {
             match deadline {
-                StoreDeadline::Expired(origin, number) => self.remove(cx, origin, number),
+                StoreDeadline::Expired(origin, number) => {
+                    self.remove(cx, origin, number);
+                    self.store.on_expired(origin, number);
+                }
                 StoreDeadline::Unexplained(origin) => self.report_unexplained(cx, origin),
                 StoreDeadline::Missing(origin) => {
                     // Earlier runs that wait for the same broadcasts then go first.
@@ -259,24 +268,16 @@ fn local_origin(cx: &Context) -> Origin {
 fn send_to_all(cx: &mut Context, payload: &Payload) {
     let members = cx.node.members().map(|member| member.name().id());
     let others: Vec<MemberId> = members.filter(|&member| cx.is_forwarder(member)).collect();
-    for member in cx.fan_out((cx.id, 0), 0, others, payload) {
+    for member in cx.fan_out((cx.id, 0), others, payload) {
         // It fetches the broadcast, if a member that has it stays.
-        cx.lose(member, payload.cargo);
+        cx.lose(member, payload.cargo, LossCause::QueueFull);
     }
 }
 
-fn incoming(stored: &Stored) -> Incoming {
-    let BroadcastHeader { origin, stamp, topic, count, .. } = stored.header;
+/// Returns a broadcast for its inboxes. It is not proven, because any member may have forwarded, and changed, it.
+fn incoming(Stored { header, subject, body, .. }: &Stored) -> Incoming {
     Incoming {
-        source: Source { from: origin.member(), topic, to: Audience::All(origin.epoch) },
-        position: Position { process: Process::Stated(origin.epoch), number: count },
-        intent: Intent::Publish,
-        // Any member may have forwarded, and changed, it.
-        is_proven: false,
-        parents: stored.ids.clone(),
-        schema: SenderSchema::find(topic, stored.topics()),
-        stamp: Some(Stamp(stamp)),
-        body: stored.body.clone(),
-        run: Run::default(),
+        stamp: Some(Stamp(header.stamp)),
+        ..Incoming::new(header.origin.member(), subject.clone(), body.clone())
     }
 }

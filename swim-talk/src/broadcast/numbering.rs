@@ -14,7 +14,7 @@
 
 use alloc::collections::BTreeMap;
 
-use crate::header::{BroadcastHeader, Ids, Origin};
+use crate::header::{BroadcastHeader, Origin};
 use crate::topic::TopicKey;
 
 /// Maximum number of topics with their own counter.
@@ -40,7 +40,7 @@ pub(super) struct Numbering {
 
 impl Numbering {
     /// Returns the header of the next broadcast of this member.
-    pub(super) fn next(&mut self, origin: Origin, topic: TopicKey, ids: Ids) -> BroadcastHeader {
+    pub(super) fn next(&mut self, origin: Origin, topic: TopicKey) -> BroadcastHeader {
         // A running node can change its epoch, and the numbers then start again. So do the counts, because receivers compare the
         // two to find the topics of lost broadcasts.
         if self.epoch != origin.epoch {
@@ -49,16 +49,7 @@ impl Numbering {
         self.number += 1;
         self.clock = self.clock.max(origin.epoch.saturating_mul(STAMPS_PER_EPOCH)).saturating_add(1);
         let count = self.next_count(topic);
-        BroadcastHeader {
-            origin,
-            number: self.number,
-            before: 0,
-            stamp: self.clock,
-            age: 0,
-            topic,
-            count,
-            ids,
-        }
+        BroadcastHeader { origin, number: self.number, before: 0, stamp: self.clock, age: 0, topic, count }
     }
 
     /// Returns the epoch and the number of the last broadcast.

@@ -120,4 +120,11 @@ impl Progress {
             State::Starting { until } | State::Gap { until } => Some(until),
         }
     }
+
+    /// Stops waiting for the broadcasts up to this one. Returns how many of them were not delivered.
+    pub(super) fn skip_through(&mut self, last: u64) -> u64 {
+        let lost = (last + 1).saturating_sub(self.next);
+        self.next += lost;
+        lost
+    }
 }

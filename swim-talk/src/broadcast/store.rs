@@ -12,8 +12,9 @@ use swim_core::Instant;
 use super::BODY_MAX;
 use super::losses::{Circumstances, EXPLAIN_TIME, Tally, Unexplained};
 use super::progress::{Action, Candidate, GAP_TIMEOUT, Progress};
-use crate::header::{BroadcastHeader, Header, Origin, Payload, decode_topics};
-use crate::topic::TopicKey;
+use crate::header::{BroadcastHeader, Header, Origin};
+use crate::payload::Payload;
+use crate::subject::Subject;
 
 /// Time for which a broadcast is stored and delivered after it was sent.
 pub(super) const RETENTION: Duration = Duration::from_secs(600);
@@ -56,10 +57,10 @@ struct Announced {
     until: Instant,
 }
 
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub(super) struct Stored {
     pub(super) header: BroadcastHeader,
-    pub(super) ids: Bytes,
+    pub(super) subject: Subject,
     pub(super) body: Bytes,
     /// Not the time at which it was sent, which may be before the clock of this member started.
     pub(super) expires: Instant,
@@ -71,6 +72,8 @@ struct Record {
     tally: Tally,
     /// Number of the first broadcast that is stored here, or that is missing although others may store it.
     first: u64,
+    /// Number of the last broadcast that has expired here.
+    expired: u64,
     /// The latest expiry among the delivered broadcasts.
     latest_expiry: Instant,
     last_received: Instant,
@@ -89,19 +92,29 @@ pub(super) enum StoreDeadline {
 }
 
 impl Stored {
-    pub(super) fn new(now: Instant, header: BroadcastHeader, ids: Bytes, body: Bytes) -> Self {
+    pub(super) fn new(now: Instant, header: BroadcastHeader, subject: Subject, body: Bytes) -> Self {
         let age = Duration::from_millis(header.age.into());
-        Self { header, ids, body, expires: now + RETENTION.saturating_sub(age) }
-    }
-
-    /// Returns the topic and its parents.
-    pub(super) fn topics(&self) -> impl Iterator<Item = TopicKey> {
-        core::iter::once(self.header.topic).chain(decode_topics(&self.ids))
+        Self { header, subject, body, expires: now + RETENTION.saturating_sub(age) }
     }
 
     /// Returns the approximate size in memory, in bytes.
     fn size(&self) -> usize {
-        size_of::<Self>() + self.ids.len() + self.body.len()
+        size_of::<Self>() + self.subject.name().len() + self.body.len()
+    }
+}
+
+impl Record {
+    fn new(now: Instant, next: u64) -> Self {
+        Self {
+            progress: Progress::new(next),
+            tally: Tally::default(),
+            first: next,
+            expired: 0,
+            latest_expiry: Instant::ZERO,
+            last_received: now,
+            count: 0,
+            bytes: 0,
+        }
     }
 }
 
@@ -118,16 +131,7 @@ impl Store {
         }
         // `before` lets a new member start with the first broadcast that others still store.
         let next = number.saturating_sub(before.into());
-        let start = Record {
-            progress: Progress::new(next),
-            tally: Tally::default(),
-            first: next,
-            latest_expiry: Instant::ZERO,
-            last_received: now,
-            count: 0,
-            bytes: 0,
-        };
-        let record = self.origins.entry(origin).or_insert(start);
+        let record = self.origins.entry(origin).or_insert_with(|| Record::new(now, next));
         if number < record.progress.next() || self.all.contains_key(&(origin, number)) {
             return false;
         }
@@ -199,6 +203,17 @@ impl Store {
         }
     }
 
+    pub(super) fn on_expired(&mut self, origin: Origin, number: u64) {
+        self.origins.entry(origin).and_modify(|record| record.expired = record.expired.max(number));
+    }
+
+    /// Returns the number up to which no broadcast of an origin can still arrive. One that a later one has evicted may be in a queue.
+    pub(super) fn last_discarded(&self, origin: Origin) -> u64 {
+        let last =
+            |record: &Record| if record.count == 0 { record.first.saturating_sub(1) } else { record.expired };
+        self.origins.get(&origin).map_or(0, last)
+    }
+
     fn oldest(&self, origin: Origin) -> Option<u64> {
         self.all.range((origin, 0)..=(origin, u64::MAX)).next().map(|(&(_, number), _)| number)
     }
@@ -224,7 +239,7 @@ impl Store {
 impl Store {
     /// Returns the message with a broadcast, with its current age.
     pub(super) fn payload(&self, now: Instant, stored: &Stored) -> Payload {
-        let Stored { header, ids, body, expires } = stored;
+        let Stored { header, subject, body, expires } = stored;
         let age = RETENTION.saturating_sub(expires.since(now)).as_millis();
         // Those that are missing here count, too. A receiver would otherwise start after them, and not report their loss.
         let first = self.origins.get(&header.origin).map(|record| record.first);
@@ -235,7 +250,7 @@ impl Store {
             before: u16::try_from(before).unwrap_or(u16::MAX),
             ..*header
         };
-        Payload::with_ids(Header::Broadcast(header), ids.clone(), body.clone())
+        Payload::with_subject(Header::Broadcast(header), subject.clone(), body.clone())
     }
 
     /// Returns the messages with the broadcasts `first..=last` of an origin, as far as they are stored.
@@ -368,7 +383,7 @@ impl Store {
     pub(super) fn tally(
         &mut self,
         now: Instant,
-        Stored { header, ids, .. }: &Stored,
+        Stored { header, subject, .. }: &Stored,
         circumstances: Circumstances,
         was_fetched: impl FnOnce() -> bool,
     ) -> u64 {
@@ -377,11 +392,27 @@ impl Store {
             return 0;
         };
         let was_open = tally.is_open();
-        let lost_on_topic = tally.on_delivery(header, ids, circumstances, was_fetched);
+        let lost_on_topic = tally.on_delivery(header, subject, circumstances, was_fetched);
         if tally.is_open() && !was_open {
             self.deadlines.insert((now + EXPLAIN_TIME, StoreDeadline::Unexplained(header.origin)));
         }
         lost_on_topic
+    }
+
+    /// Counts the broadcasts up to `last` that were not delivered as lost. Of an unknown origin, they start at `first`.
+    pub(super) fn give_up(&mut self, now: Instant, origin: Origin, first: u64, last: u64) {
+        if self.origins.len() >= ORIGINS_MAX && !self.origins.contains_key(&origin) {
+            self.forget_origins();
+        }
+        let record = self.origins.entry(origin).or_insert_with(|| Record::new(now, first));
+        let lost = record.progress.skip_through(last);
+        if lost > 0 {
+            if !record.tally.is_open() {
+                self.deadlines.insert((now + EXPLAIN_TIME, StoreDeadline::Unexplained(origin)));
+            }
+            record.first = record.first.max(record.progress.next());
+            record.tally.on_given_up(lost);
+        }
     }
 
     /// Returns the lost broadcasts of an origin that no later one has explained.
@@ -403,9 +434,7 @@ impl Store {
 
 /// Returns the largest size of a stored broadcast with a body of this length, in bytes.
 fn size_for(len: usize) -> usize {
-    // Its parent topics and its name take less than this, in bytes.
-    const IDS_MAX: usize = 1_024;
-    size_of::<Stored>() + IDS_MAX + len
+    size_of::<Stored>() + crate::topic::NAME_MAX + len
 }
 
 /// Returns the origins of the same sender with a lower epoch.

@@ -20,8 +20,9 @@ use swim_core::{Instant, MemberId};
 
 use super::{Broadcasts, local_origin};
 use crate::context::Context;
-use crate::header::{Header, Origin, Payload, Received};
+use crate::header::{Header, Origin};
 use crate::links::Lane;
+use crate::payload::{Cargo, Payload, Received};
 
 /// Number of passes over the frontier after a change. Each member then gets each entry from some other one, even if a tenth of the
 /// datagrams is lost.
@@ -30,8 +31,6 @@ const PASSES: usize = 16;
 const FETCH_INTERVAL: Duration = Duration::from_millis(500);
 /// Maximum number of origins for which the time of the last fetch is stored.
 const FETCHES_MAX: usize = 4_096;
-/// Number of bytes of a datagram that the node needs for itself.
-const RESERVED: usize = 200;
 
 #[derive(Default)]
 pub(super) struct SyncState {
@@ -107,12 +106,15 @@ impl Broadcasts {
         }
     }
 
-    /// Handles a message that was received by datagram.
-    pub(crate) fn on_payload(&mut self, cx: &mut Context, from: MemberId, payload: &[u8]) {
-        let received = Received::decode(from, payload, |from, to| Bytes::copy_from_slice(&payload[from..to]));
-        if let Some(Received { header: Header::Frontier { is_response, is_whole }, body, .. }) = received {
+    /// Handles a frontier that was received by datagram.
+    pub(crate) fn on_datagram(
+        &mut self,
+        cx: &mut Context,
+        &Received { from, header, ref body, .. }: &Received,
+    ) {
+        if let Header::Frontier { is_response, is_whole } = header {
             if cx.is_live(from) {
-                self.on_frontier(cx, from, &body, is_response, is_whole);
+                self.on_frontier(cx, from, body, is_response, is_whole);
             } else {
                 self.sync.has_ignored_frontier = true;
             }
@@ -183,7 +185,7 @@ impl Broadcasts {
         fetched.insert(origin, cx.now);
         // If it is lost, the next frontier leads to another one.
         let _sent =
-            cx.send(from, Lane::Quick, Payload::new(Header::Fetch { origin, first, last }, Bytes::new()));
+            cx.send(from, Lane::Bulk, Payload::new(Header::Fetch { origin, first, last }, Bytes::new()));
     }
 
     pub(crate) fn on_fetch(
@@ -199,7 +201,7 @@ impl Broadcasts {
             Header::Broadcast(header) if header.origin == origin => Some(header.number),
             _ => None,
         };
-        let pending: BTreeSet<u64> = cx.links.pending((from, Lane::Quick)).filter_map(number).collect();
+        let pending: BTreeSet<u64> = cx.links.pending((from, Lane::Bulk)).filter_map(number).collect();
         let mut response = self.store.payloads(cx.now, origin, first, last);
         response.retain(|payload| number(payload).is_none_or(|number| !pending.contains(&number)));
         if let Some(oldest) = response.first()
@@ -214,9 +216,9 @@ impl Broadcasts {
         // not wait for a response that is requested while it ends.
         let is_awaited = origin == local_origin(cx) && cx.accepts_messages();
         for payload in response {
-            let payload = if is_awaited { payload } else { payload.into_control() };
+            let payload = if is_awaited { payload } else { payload.with_cargo(Cargo::Control) };
             // Stop at a full queue: the member fetches the rest later.
-            if cx.send(from, Lane::Quick, payload).is_err() {
+            if cx.send(from, Lane::Bulk, payload).is_err() {
                 return;
             }
         }
@@ -225,8 +227,7 @@ impl Broadcasts {
 
 /// Returns a number of origins that fits a datagram with certainty.
 fn origins_per_datagram(cx: &Context) -> usize {
-    let bytes = usize::from(cx.node.config().datagram_limit).saturating_sub(RESERVED);
-    (bytes / size_of::<(Origin, u64)>()).max(1)
+    (cx.datagram_room() / size_of::<(Origin, u64)>()).max(1)
 }
 
 fn send_frontier(cx: &mut Context, to: MemberId, header: Header, mut listed: Vec<(Origin, u64)>) {

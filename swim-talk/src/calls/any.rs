@@ -31,8 +31,9 @@ use super::unbound::{self, Group, Rank};
 use super::{Calls, explain};
 use crate::call_error::CallErrorKind;
 use crate::context::Context;
-use crate::header::{Header, Payload, Received};
+use crate::header::Header;
 use crate::links::Lane;
+use crate::payload::Payload;
 use crate::subscriptions::Receivers;
 use crate::topic::TopicKey;
 
@@ -65,7 +66,7 @@ pub(super) fn candidates(
 }
 
 /// Removes the members that only subscribe, unless there are no others. One of them may have just begun to serve.
-fn prefer_servers(candidates: &mut Vec<Candidate>) {
+pub(super) fn prefer_servers(candidates: &mut Vec<Candidate>) {
     if candidates.iter().any(|it| it.serves) {
         candidates.retain(|it| it.serves);
     }
@@ -236,13 +237,12 @@ impl Calls {
     }
 
     /// Handles a request that a member has not started, because it has no free slot.
-    pub(crate) fn on_returned(&mut self, cx: &mut Context, received: &Received, number: u32) {
-        let Received { peer, from, .. } = *received;
-        let open = self.table.request_to(number, peer).filter(|it| it.request.binding == Binding::Late);
+    pub(crate) fn on_returned(&mut self, cx: &mut Context, from: MemberId, number: u32) {
+        let open = self.table.request_to(number, from).filter(|it| it.request.binding == Binding::Late);
         let Some(topic) = open.map(|it| it.call.topic.raw()) else {
-            return self.on_rejected(cx, number, peer, from, CallErrorKind::Busy.into());
+            return self.on_rejected(cx, number, from, CallErrorKind::Busy.into());
         };
-        let Some((id, ..)) = self.end_request(cx, number, peer, from, Outcome::Rejected) else { return };
+        let Some((id, ..)) = self.end_request(cx, number, from, Outcome::Rejected) else { return };
         if let Some(slots) = self.balance.slots_mut(topic, from) {
             slots.on_full(cx.now);
         }

@@ -18,7 +18,7 @@ use crate::parts::ReceivedParts;
 use crate::subscriptions::Receivers;
 use crate::topic::TopicId;
 
-/// A call of the program, or one that this member makes for another member.
+/// A call of the program.
 #[cfg_attr(test, derive(Clone))]
 pub(super) struct Call {
     pub(super) state: State,
@@ -98,7 +98,6 @@ pub(super) enum Origin {
     Program(Replies),
     /// The program reads no more replies, so the call is removed at its end.
     Detached,
-    Forwarded(Forwarded),
 }
 
 #[derive(Default)]
@@ -107,17 +106,6 @@ pub(super) struct Replies {
     pub(super) unread: VecDeque<CallEvent>,
     /// Cleared when the program finds no reply: the next one must wake it.
     pub(super) is_woken: bool,
-}
-
-/// A call that this member makes for another one.
-#[derive(Clone, Copy)]
-pub(super) struct Forwarded {
-    /// Member that receives the responses, and its number of the call.
-    pub(super) peer: MemberId,
-    pub(super) number: u32,
-    /// Member whose program has made the call.
-    pub(super) author: MemberId,
-    pub(super) hops: u8,
 }
 
 impl Call {
@@ -142,20 +130,12 @@ impl Call {
         self.deadline - self.options.timeout
     }
 
-    pub(super) fn forwarded(&self) -> Option<Forwarded> {
-        match self.origin {
-            Origin::Forwarded(forwarded) => Some(forwarded),
-            Origin::Program(_) | Origin::Detached => None,
-        }
-    }
-
     /// Returns whether a cancellation only detaches the call, so that it still sends the requests that no member has accepted.
     pub(super) fn outlives_cancellation(&self) -> bool {
         // All members should do the work, also those that are slower to reach than the first to respond. A single request that still
         // waits here is dropped, which sheds load. A stalled stream would keep the growth of its window until its deadline.
         self.options.runs_to_end
             && matches!(self.to, Callee::Many(_))
-            && self.forwarded().is_none()
             && self.parts.values().all(|parts| parts.reserved() == 0)
     }
 

@@ -14,7 +14,7 @@
 //! | [`state`] | the states of a call, its rules and its transition. Begin here |
 //! | [`call`], [`table`] | the other data of a call; all calls, with an index for each state |
 //! | [`routing`], [`any`], [`owner`] | the choice of the next state, by destination |
-//! | [`requests`], [`responses`], [`forwarded`] | the messages that cause transitions, or follow from them |
+//! | [`requests`], [`responses`] | the messages that cause transitions, or follow from them |
 //! | [`policy`] | load shedding, the circuit breaker, and the limit on retries after crashes |
 
 use alloc::boxed::Box;
@@ -48,7 +48,7 @@ mod any;
 mod backlog;
 mod balance;
 mod call;
-mod forwarded;
+
 #[cfg(test)]
 mod model;
 mod options;
@@ -164,13 +164,11 @@ impl Calls {
             let topic = call.topic.raw();
             let runs_to_end = call.options.runs_to_end;
             let left = self.table.step(cx.now, id, Input::Cancel).left;
-            for (request, to) in left.iter().flat_map(State::requests) {
+            for request in left.iter().flat_map(State::requests) {
                 if runs_to_end {
-                    for &member in to {
-                        self.free_slot(topic, member, request.binding, None);
-                    }
+                    self.free_slot(topic, request.peer, request.binding, None);
                 } else {
-                    self.cancel_request(cx, topic, request, to);
+                    self.cancel_request(cx, topic, request);
                 }
             }
         }
@@ -181,16 +179,19 @@ impl Calls {
         self.policies.take_warning(call)
     }
 
-    /// Chooses the receiver of a message to [`Dest::Any`] or [`Dest::AnyWhere`].
+    /// Chooses the receiver of a message to [`Dest::Any`] or [`Dest::AnyWhere`], other than those in `except`.
     pub(crate) fn choose_receiver(
         &mut self,
         cx: &mut Context,
         to: Dest<'_>,
         topic: &TopicId,
+        except: &[MemberId],
     ) -> Option<MemberId> {
         let among = cx.receivers_among(to, topic);
         let receivers = Arc::clone(cx.subscriptions.receivers(&cx.node, cx.now, topic));
-        let candidates = any::candidates(cx, &receivers, among.as_deref(), &[]);
+        let mut candidates = any::candidates(cx, &receivers, among.as_deref(), &[]);
+        any::prefer_servers(&mut candidates);
+        candidates.retain(|candidate| !except.contains(&candidate.id));
         self.balance.take_turn(topic.raw(), &candidates, cx.node.random())
     }
 }
@@ -271,12 +272,7 @@ impl Calls {
             self.review(cx);
         }
         while let Some((id, kind)) = self.table.next_expired(cx.now) {
-            if self.table.get(id).is_some_and(|call| call.forwarded().is_some()) {
-                // The caller has the same deadline, and needs no reply.
-                self.cancel(cx, id);
-            } else {
-                self.expire(cx, id, kind);
-            }
+            self.expire(cx, id, kind);
         }
     }
 }
@@ -298,18 +294,9 @@ impl Calls {
         requests.any(|open| matches(open.request.lane))
     }
 
-    /// Returns the members from which a response is expected, or for which this one makes a call.
+    /// Returns the members from which a response is expected.
     pub(crate) fn peers(&self) -> impl Iterator<Item = MemberId> {
         self.table.peers()
-    }
-
-    /// Returns whether this member makes calls for others.
-    pub(crate) fn is_forwarding(&self) -> bool {
-        self.table.has_forwarded()
-    }
-
-    pub(crate) fn is_forwarding_for(&self, peer: MemberId) -> bool {
-        self.table.forwarded_for(peer).next().is_some()
     }
 }
 
@@ -337,7 +324,7 @@ impl Calls {
         let Some(call) = self.table.get(id) else { return violated!("only an open call expires") };
         let topic = call.topic.raw();
         self.policies.on_timeout(cx, id, call);
-        let is_queued = call.state.requests().any(|(it, _)| cx.links.lanes.has_request(it.peer, it.number));
+        let is_queued = call.state.requests().any(|it| cx.links.lanes.has_request(it.peer, it.number));
         let mut problem = join_problem(cx, call.started());
         if kind == CallErrorKind::NoHandler
             && problem.is_empty()
@@ -347,29 +334,20 @@ impl Calls {
         }
         let Transition { left, verdict, .. } =
             self.table.step(cx.now, id, Input::Expire { kind, is_queued, join_problem: &problem });
-        for (request, to) in left.iter().flat_map(State::requests) {
-            self.cancel_request(cx, topic, request, to);
+        for request in left.iter().flat_map(State::requests) {
+            self.cancel_request(cx, topic, request);
         }
         self.deliver(cx, id, verdict);
     }
 
-    /// Passes the reply of a verdict to the program, or to the member for which the call is made.
+    /// Passes the reply of a verdict to the program.
     fn deliver(&mut self, cx: &mut Context, id: u64, verdict: Verdict) {
         let (reply, is_done) = match verdict {
             Verdict::Reply(reply) => (reply, false),
             Verdict::ReplyAndDone(reply) => (reply, true),
             Verdict::Wait | Verdict::Route => return violated!("only a reply is delivered"),
         };
-        // A forwarded call leaves its index with `Done`. Other calls are spared the search.
-        if (is_done || self.table.has_forwarded())
-            && let Some(call) = self.table.get_any(id)
-            && let Some(forwarded) = call.forwarded()
-        {
-            forwarded.send_reply(cx, call, reply);
-            if is_done {
-                self.table.remove(id);
-            }
-        } else if self.table.add_reply(id, reply, is_done) {
+        if self.table.add_reply(id, reply, is_done) {
             cx.ready.push(Ready::Call(id));
         }
     }

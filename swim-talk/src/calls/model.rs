@@ -117,16 +117,13 @@ enum Step {
 #[derive(Clone, Copy, Debug)]
 enum Choice {
     AwaitJoin,
-    AwaitHandler {
-        expects_restart: bool,
-    },
+    AwaitHandler { expects_restart: bool },
     Hold,
     AwaitSlot,
     BackOff(usize),
     Pause(usize),
     Send(usize),
-    /// One request to both members, of which the first one forwards it.
-    SendToGroup,
+
     SendToEach,
     Fail,
     Expire,
@@ -159,7 +156,7 @@ impl World {
                     State::Backoff(retry) | State::Paused { retry, .. } => {
                         steps.push(Step::Retry(retry.number));
                     }
-                    State::Sent(request, _) => {
+                    State::Sent(request) => {
                         let member = index_of(request.peer);
                         steps.extend([true, false].map(|is_live| Step::Break { member, is_live }));
                     }
@@ -184,7 +181,7 @@ impl World {
             (To::Many, Some(member)) => members = member..member + 1,
             (To::Many, None) => {
                 members = 0..0;
-                choices.extend([Choice::SendToGroup, Choice::SendToEach, Choice::Expire]);
+                choices.extend([Choice::SendToEach, Choice::Expire]);
             }
             (To::One, _) => members = 0..1,
             (To::Any, _) => choices.push(Choice::AwaitSlot),
@@ -300,11 +297,11 @@ impl World {
                 let retry = Retry { number: self.attempt(id), member: MEMBERS[member], error: busy };
                 Route::Pause { retry, until: self.now + TICK }
             }
-            Choice::Send(member) => self.send(id, &[member]),
-            Choice::SendToGroup => self.send(id, &[0, 1]),
+            Choice::Send(member) => self.send(id, member),
+
             Choice::SendToEach => {
                 self.route(id, None, Choice::Send(0))?;
-                self.send(id, &[1])
+                self.send(id, 1)
             }
             Choice::Fail => Route::Fail(member.map(|member| MEMBERS[member]), busy),
             Choice::Expire => return self.expire(id, CallErrorKind::NoHandler),
@@ -319,26 +316,16 @@ impl World {
         u32::try_from(id).unwrap() * 100 + u32::from(history.attempts)
     }
 
-    fn send(&mut self, id: u64, members: &[usize]) -> Route {
+    fn send(&mut self, id: u64, member: usize) -> Route {
         let number = self.attempt(id);
-        self.flights.extend(members.iter().map(|&member| Flight {
-            id,
+        self.flights.push(Flight { id, number, member, stage: Stage::Queued });
+        Route::Send(Request {
             number,
-            member,
-            stage: Stage::Queued,
-        }));
-        let to: Vec<MemberId> = members.iter().map(|&member| MEMBERS[member]).collect();
-        Route::Send(
-            Request {
-                number,
-                peer: to[0],
-                is_forwarded: to.len() > 1,
-                sent: Instant::ZERO,
-                binding: Binding::Early,
-                lane: Lane::Quick,
-            },
-            to,
-        )
+            peer: MEMBERS[member],
+            sent: Instant::ZERO,
+            binding: Binding::Early,
+            lane: Lane::Quick,
+        })
     }
 
     fn advance(&mut self, at: usize) -> Checked {
@@ -370,8 +357,8 @@ impl World {
     /// Passes an outcome to its call, if that still expects one.
     fn end_request(&mut self, number: u32, member: usize, outcome: Outcome) -> Checked {
         match self.table.attempt(number) {
-            Some((id, _, State::Sent(_, to))) if to.contains(&MEMBERS[member]) => {
-                self.input(id, Some(member), Input::Outcome { number, member: MEMBERS[member], outcome })
+            Some((id, _, State::Sent(request))) if request.peer == MEMBERS[member] => {
+                self.input(id, Some(member), Input::Outcome { number, outcome })
             }
             _ => Ok(()),
         }
@@ -380,8 +367,7 @@ impl World {
     fn break_link(&mut self, peer: MemberId, is_live: bool) -> Checked {
         let sent: Vec<u32> = self.table.requests_to(peer).filter(|&number| !self.is_queued(number)).collect();
         for number in sent {
-            let open = self.table.request_to(number, peer).ok_or("indexes: a request is missing")?;
-            self.outcomes.extend(open.to.iter().map(|&member| (number, index_of(member), Some(is_live))));
+            self.outcomes.push((number, index_of(peer), Some(is_live)));
         }
         Ok(())
     }
@@ -392,7 +378,7 @@ impl World {
 
     fn expire(&mut self, id: u64, kind: CallErrorKind) -> Checked {
         let call = self.table.get(id).ok_or("one end: a call expires after its end")?;
-        let is_queued = call.state.requests().any(|(request, _)| self.is_queued(request.number));
+        let is_queued = call.state.requests().any(|request| self.is_queued(request.number));
         self.input(id, None, Input::Expire { kind, is_queued, join_problem: "" })
     }
 

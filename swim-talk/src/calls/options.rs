@@ -71,7 +71,7 @@ impl CallOptions {
         Self { timeout, trace: self.trace.or(request.trace()), ..self }
     }
 
-    /// Sets the trace, which the handler gets from [`Request::trace`]. It is lost if the request is forwarded.
+    /// Sets the trace, which the handler gets from [`Request::trace`].
     #[must_use]
     pub fn trace(self, trace: TraceContext) -> Self {
         Self { trace: Some(trace), ..self }

@@ -12,9 +12,10 @@ use super::state::{Binding, Input, Outcome, Request, Verdict};
 use super::table::OpenRequest;
 use crate::call_error::{CallError, CallErrorKind};
 use crate::context::Context;
-use crate::header::{Header, Received};
+use crate::header::Header;
 use crate::links::Lane;
 use crate::parts::{PartNumber, PartsError, part_size};
+use crate::payload::Received;
 use crate::stats::count;
 use crate::topic::TopicKey;
 
@@ -29,8 +30,8 @@ impl Calls {
         part: Option<PartNumber>,
         load: Option<u8>,
     ) {
-        let Received { peer, from, ref body, .. } = *received;
-        let Some(OpenRequest { id, request, .. }) = self.expected(cx, number, peer, from) else { return };
+        let Received { from, ref body, .. } = *received;
+        let Some(OpenRequest { id, request, .. }) = self.expected(cx, number, from) else { return };
         let Some(call) = self.table.get_mut(id) else {
             return violated!("an open request belongs to an open call");
         };
@@ -39,12 +40,11 @@ impl Calls {
             None => Ok(()),
         };
         if load.is_none() && accepted.is_ok() {
-            // Parts for another member are forwarded at once, and not stored until they are read.
-            let is_stored = call.forwarded().is_none();
-            let parts = call.parts.entry(from).or_default();
-            if is_stored {
-                accepted = parts.add(cx.now, part_size(body), cx.config.max_message as u64);
-            }
+            accepted = call.parts.entry(from).or_default().add(
+                cx.now,
+                part_size(body),
+                cx.config.max_message as u64,
+            );
         }
         if let Err(error) = accepted {
             return self.on_parts_error(cx, request, error);
@@ -65,7 +65,7 @@ impl Calls {
             has_backlog: self.table.index.unbound.has_topic(topic),
         };
         self.free_slot(topic, from, request.binding, Some(response));
-        let input = Input::Outcome { number, member: from, outcome: Outcome::Finished(reply) };
+        let input = Input::Outcome { number, outcome: Outcome::Finished(reply) };
         let verdict = self.table.step(cx.now, id, input).verdict;
         if !self.table.index.backlog.is_empty() {
             let next = self.table.index.backlog.on_response((from, topic));
@@ -75,8 +75,7 @@ impl Calls {
     }
 
     fn on_parts_error(&mut self, cx: &mut Context, request: Request, error: PartsError) {
-        let Some(OpenRequest { id, call, to, .. }) = self.table.request_to(request.number, request.peer)
-        else {
+        let Some(OpenRequest { id, call, .. }) = self.table.request_to(request.number, request.peer) else {
             return violated!("only an open request accepts parts");
         };
         let why = match error {
@@ -86,49 +85,41 @@ impl Calls {
                 "more parts arrived than the caller has read"
             }
         };
-        let to = to.to_vec();
-        self.cancel_request(cx, call.topic.raw(), request, &to);
-        for member in to {
-            let lost = CallEvent::error(Some(member), CallError::new(CallErrorKind::Lost, why));
-            let input = Input::Outcome { number: request.number, member, outcome: Outcome::Finished(lost) };
-            let verdict = self.table.step(cx.now, id, input).verdict;
-            self.deliver(cx, id, verdict);
+        self.cancel_request(cx, call.topic.raw(), request);
+        let lost = CallEvent::error(Some(request.peer), CallError::new(CallErrorKind::Lost, why));
+        let verdict = self
+            .table
+            .step(cx.now, id, Input::Outcome { number: request.number, outcome: Outcome::Finished(lost) })
+            .verdict;
+        self.deliver(cx, id, verdict);
+    }
+
+    pub(crate) fn on_ack(&mut self, cx: &mut Context, from: MemberId, number: u32) {
+        if let Some(OpenRequest { id, .. }) = self.expected(cx, number, from) {
+            self.deliver(cx, id, Verdict::Reply(CallEvent::Ack(from)));
         }
     }
 
-    pub(crate) fn on_ack(&mut self, cx: &mut Context, received: &Received, number: u32) {
-        if let Some(OpenRequest { id, .. }) = self.expected(cx, number, received.peer, received.from) {
-            self.deliver(cx, id, Verdict::Reply(CallEvent::Ack(received.from)));
-        }
-    }
-
-    /// Returns a request if a response of `from` is expected over the link to `peer`. Otherwise it counts that response.
-    fn expected(
-        &self,
-        cx: &mut Context,
-        number: u32,
-        peer: MemberId,
-        from: MemberId,
-    ) -> Option<OpenRequest<'_>> {
-        let open = self.table.request_to(number, peer).filter(|open| open.to.contains(&from));
+    /// Returns a request if a response of `from` is expected. Otherwise it counts that response.
+    fn expected(&self, cx: &mut Context, number: u32, from: MemberId) -> Option<OpenRequest<'_>> {
+        let open = self.table.request_to(number, from);
         if open.is_none() {
             count(&mut cx.stats.answers_unexpected);
         }
         open
     }
 
-    /// Ends a request at one member, without a response. Returns the id of its call, or `None` if no response was expected.
+    /// Ends a request without a response. Returns the id of its call, or `None` if no response was expected.
     pub(super) fn end_request(
         &mut self,
         cx: &mut Context,
         number: u32,
-        peer: MemberId,
         member: MemberId,
         outcome: Outcome,
     ) -> Option<(u64, Request, Verdict)> {
-        let OpenRequest { id, call, request, .. } = self.expected(cx, number, peer, member)?;
+        let OpenRequest { id, call, request, .. } = self.expected(cx, number, member)?;
         self.free_slot(call.topic.raw(), member, request.binding, None);
-        let transition = self.table.step(cx.now, id, Input::Outcome { number, member, outcome });
+        let transition = self.table.step(cx.now, id, Input::Outcome { number, outcome });
         Some((id, request, transition.verdict))
     }
 
@@ -148,48 +139,27 @@ impl Calls {
 /// Failures.
 impl Calls {
     pub(crate) fn on_error(&mut self, cx: &mut Context, received: &Received, number: u32) {
-        let Received { peer, from, .. } = *received;
+        let from = received.from;
         let error = CallError::decode(&received.body);
         if !error.kind().may_have_run() {
-            return self.on_rejected(cx, number, peer, from, error);
+            return self.on_rejected(cx, number, from, error);
         }
-        let Some(OpenRequest { id, request, .. }) = self.expected(cx, number, peer, from) else { return };
+        let Some(OpenRequest { id, request, .. }) = self.expected(cx, number, from) else { return };
         let Some(call) = self.table.get(id) else {
             return violated!("an open request belongs to an open call");
         };
-        // A forwarder has lost the member. A call to many passes that on as the error of this member.
-        if peer != from
-            && error == CallErrorKind::Lost.into()
-            && call.options.is_idempotent
-            && !call.to.is_many()
-        {
-            return self.on_lost(cx, request, from, Break::BehindForwarder);
-        }
         self.policies.on_failure(cx, id, call, request, from, &error);
         let outcome = Outcome::Finished(CallEvent::error(Some(from), error));
-        if let Some((.., verdict)) = self.end_request(cx, number, peer, from, outcome) {
+        if let Some((.., verdict)) = self.end_request(cx, number, from, outcome) {
             self.deliver(cx, id, verdict);
         }
     }
 
-    /// Handles a request that could not be sent to `peer`, which may have been a callee or a forwarder.
+    /// Handles a request that could not be sent.
     pub(crate) fn on_unsent(&mut self, cx: &mut Context, number: u32, peer: MemberId, error: &CallError) {
-        let Some(OpenRequest { id, to, .. }) = self.table.request_to(number, peer) else { return };
-        let (to_peer, others): (Vec<_>, Vec<_>) = to.iter().partition(|&&member| member == peer);
-        if to_peer.is_empty() {
-            for member in others {
-                self.on_rejected(cx, number, peer, member, error.clone());
-            }
-            return;
+        if self.table.request_to(number, peer).is_some() {
+            self.on_rejected(cx, number, peer, error.clone());
         }
-        if !others.is_empty() {
-            for &member in &others {
-                self.end_request(cx, number, peer, member, Outcome::Rejected);
-            }
-            // One of the others becomes the forwarder.
-            self.request_all(cx, id, others);
-        }
-        self.on_rejected(cx, number, peer, peer, error.clone());
     }
 
     /// Gives up the requests that were sent to a member on one lane or on both, while its session lasts.
@@ -224,21 +194,12 @@ impl Calls {
         self.table.requests_to(peer).filter(|&number| !cx.links.lanes.has_request(peer, number)).collect()
     }
 
-    fn lose_request(&mut self, cx: &mut Context, number: u32, peer: MemberId, at: Break) {
-        let Some(OpenRequest { request, to, .. }) = self.table.request_to(number, peer) else { return };
-        let members = to.to_vec();
-        for member in members {
-            // The request may have crashed its forwarder, and the others, too.
-            let at =
-                if member != peer && matches!(at, Break::ToCallee(_)) { Break::ToCallee(None) } else { at };
-            self.on_lost(cx, request, member, at);
-        }
-    }
-
     /// Handles a request that may have run, and whose response will not arrive.
-    fn on_lost(&mut self, cx: &mut Context, request: Request, member: MemberId, at: Break) {
-        let outcome = Outcome::Lost { is_live: cx.is_live(member) };
-        match self.end_request(cx, request.number, request.peer, member, outcome) {
+    fn lose_request(&mut self, cx: &mut Context, number: u32, member: MemberId, at: Break) {
+        if self.table.request_to(number, member).is_none() {
+            return;
+        }
+        match self.end_request(cx, number, member, Outcome::Lost { is_live: cx.is_live(member) }) {
             Some((id, _, Verdict::Route)) => self.repeat_within_limit(cx, id, member, at),
             Some((id, _, verdict)) => self.deliver(cx, id, verdict),
             None => violated!("only an open request is lost"),

@@ -168,15 +168,8 @@ impl Calls {
 
     /// Handles a request that has not run. The call tries another member, the same member later, or the next owner,
     /// in this order and as far as its destination allows.
-    pub(super) fn on_rejected(
-        &mut self,
-        cx: &mut Context,
-        number: u32,
-        peer: MemberId,
-        from: MemberId,
-        error: CallError,
-    ) {
-        let Some((id, ..)) = self.end_request(cx, number, peer, from, Outcome::Rejected) else {
+    pub(super) fn on_rejected(&mut self, cx: &mut Context, number: u32, from: MemberId, error: CallError) {
+        let Some((id, ..)) = self.end_request(cx, number, from, Outcome::Rejected) else {
             return;
         };
         let Some(call) = self.table.get(id) else { return violated!("a rejection does not end a call") };
@@ -192,10 +185,6 @@ impl Calls {
                 self.reviews.insert(id, cx.now + cx.now.since(call.started()));
                 self.next_review.get_or_insert(cx.now + REVIEW_INTERVAL);
             }
-        }
-        // Its caller waits, and tries again.
-        if call.forwarded().is_some() {
-            return self.fail(cx, id, Some(from), error);
         }
         if self.try_other_member(cx, id, from, kind) {
             return;

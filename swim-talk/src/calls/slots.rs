@@ -77,7 +77,7 @@ impl Slots {
     pub(super) fn on_request(&mut self, now: Instant, patience: Duration) -> LateBinding {
         self.open = self.open.saturating_add(1);
         let share = self.share(now);
-        LateBinding { exhausts: if self.open >= share { share } else { u16::MAX }, patience }
+        LateBinding::new(if self.open >= share { share } else { u16::MAX }, patience)
     }
 
     /// Records a response that has taken `handling` at the member, with its wait there.

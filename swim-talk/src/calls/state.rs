@@ -24,7 +24,7 @@
 //! | `FanOut` | it is a call to many members, and has open attempts | its last attempt finishes. At the deadline, `Done` lists the members of the remaining ones |
 //!
 //! A call never waits in `Routing`: within the same input, its destination chooses the next state. A call to many members has
-//! one attempt for each group of them. It is then in `FanOut`, where each attempt is `Sent`, `Backoff` or `Paused`.
+//! one attempt for each of them. It is then in `FanOut`, where each attempt is `Sent`, `Backoff` or `Paused`.
 //!
 //! # The handler deadline
 //!
@@ -48,7 +48,7 @@
 //! [`Call::step`] is the only transition. Each branch that keeps a rule names it, and `model` checks them in all orders of steps.
 //!
 //! * **At most once.** Each attempt has its own number, and a session delivers a message at most once. A call is routed again only
-//!   on evidence that its request has not started: it was removed from the send queue, or the callee or a forwarder has rejected or
+//!   on evidence that its request has not started: it was removed from the send queue, or the callee has rejected or
 //!   returned it. A loss is no such evidence, so only an idempotent call continues after one. Such a retry also needs an
 //!   eligible callee: the member is still live, or the destination is any member or an owner. There is no retry once a part of
 //!   that member's response has arrived.
@@ -80,7 +80,7 @@ pub(super) enum State {
         retry: Retry,
         until: Instant,
     },
-    Sent(Request, Vec<MemberId>),
+    Sent(Request),
     /// The attempts of a call to many members. A member is missing here while its attempt is routed again, which must
     /// happen before the last attempt ends.
     FanOut(Vec<State>),
@@ -88,16 +88,14 @@ pub(super) enum State {
     Ended,
 }
 
-/// A request whose responses are expected. [`State::Sent`] also has the callees that have not responded.
+/// A request whose response is expected.
 #[derive(Clone, Copy)]
 #[cfg_attr(test, derive(Debug))]
 pub(super) struct Request {
     /// Identifies the attempt, also on the wire.
     pub(super) number: u32,
-    /// Member at the other end of the link: the callee, or a member that forwards the request.
+    /// The callee.
     pub(super) peer: MemberId,
-    /// Set if `peer` forwards the request, to others and perhaps to itself.
-    pub(super) is_forwarded: bool,
     pub(super) sent: Instant,
     pub(super) binding: Binding,
     pub(super) lane: Lane,
@@ -131,10 +129,9 @@ pub(super) enum Input<'a> {
     Wake,
     /// The wait of the attempt with this number in `Backoff` or `Paused` is over.
     Retry(u32),
-    /// A request has ended at one of its callees.
+    /// A request has ended.
     Outcome {
         number: u32,
-        member: MemberId,
         outcome: Outcome,
     },
     /// The call has run out of time or of members. `is_queued` is set if its request is still in the send queue.
@@ -160,7 +157,7 @@ pub(super) enum Route {
         retry: Retry,
         until: Instant,
     },
-    Send(Request, Vec<MemberId>),
+    Send(Request),
     /// Gives up at a member, or without one.
     Fail(Option<MemberId>, CallError),
 }
@@ -170,7 +167,7 @@ pub(super) enum Outcome {
     Finished(CallEvent),
     /// The request has not started, and never will.
     Rejected,
-    /// A link on its way has broken. `is_live` is set unless the member is known to have failed or left.
+    /// Its response will not arrive. `is_live` is set unless the member is known to have failed or left.
     Lost { is_live: bool },
 }
 
@@ -203,16 +200,9 @@ impl State {
         }
     }
 
-    fn parts_mut(&mut self) -> &mut [Self] {
-        match self {
-            Self::FanOut(attempts) => attempts,
-            state => slice::from_mut(state),
-        }
-    }
-
     pub(super) fn number(&self) -> Option<u32> {
         match self {
-            Self::Sent(Request { number, .. }, _)
+            Self::Sent(Request { number, .. })
             | Self::Backoff(Retry { number, .. })
             | Self::Paused { retry: Retry { number, .. }, .. } => Some(*number),
             _ => None,
@@ -227,22 +217,20 @@ impl State {
         self.parts().iter().find(|attempt| attempt.number() == Some(number))
     }
 
-    /// Returns the requests whose responses are expected, each with the callees that have not responded.
-    pub(super) fn requests(&self) -> impl Iterator<Item = (Request, &[MemberId])> {
-        self.parts().iter().filter_map(|attempt| match attempt {
-            Self::Sent(request, to) => Some((*request, to.as_slice())),
-            _ => None,
-        })
+    /// Returns the requests whose responses are expected.
+    pub(super) fn requests(&self) -> impl Iterator<Item = Request> {
+        self.parts()
+            .iter()
+            .filter_map(|attempt| if let Self::Sent(request) = attempt { Some(*request) } else { None })
     }
 
     /// Returns the members at which there is an attempt.
     pub(super) fn members(&self) -> impl Iterator<Item = MemberId> {
-        let members = self.parts().iter().flat_map(|attempt| match attempt {
-            Self::Sent(_, to) => to.as_slice(),
-            Self::Backoff(retry) | Self::Paused { retry, .. } => slice::from_ref(&retry.member),
-            _ => &[],
-        });
-        members.copied()
+        self.parts().iter().filter_map(|attempt| match attempt {
+            Self::Sent(request) => Some(request.peer),
+            Self::Backoff(retry) | Self::Paused { retry, .. } => Some(retry.member),
+            _ => None,
+        })
     }
 
     pub(super) fn has_ended(&self) -> bool {
@@ -298,7 +286,7 @@ impl Call {
                 _ => Transition::impossible(),
             },
 
-            (_, Input::Outcome { number, member, outcome }) => self.end_request(number, member, outcome),
+            (_, Input::Outcome { number, outcome }) => self.end_request(number, outcome),
 
             // Rule "deadline".
             (_, Input::Expire { kind, is_queued, join_problem }) => {
@@ -335,7 +323,7 @@ impl Call {
                 State::Backoff(retry)
             }
             Route::Pause { retry, until } => State::Paused { retry, until },
-            Route::Send(request, to) => State::Sent(request, to),
+            Route::Send(request) => State::Sent(request),
             Route::Fail(member, error) => {
                 return Transition::stay(self.finish(CallEvent::error(member, error)));
             }
@@ -373,14 +361,12 @@ impl Call {
         rejection.kind() == CallErrorKind::Busy && self.options.waits_for_restart
     }
 
-    fn end_request(&mut self, number: u32, member: MemberId, outcome: Outcome) -> Transition {
+    fn end_request(&mut self, number: u32, outcome: Outcome) -> Transition {
         let Some(at) = self.state.position(number) else { return Transition::impossible() };
-        let State::Sent(_, to) = &mut self.state.parts_mut()[at] else { return Transition::impossible() };
-        let Some(callee) = to.iter().position(|&callee| callee == member) else {
+        let State::Sent(Request { peer: member, .. }) = self.state.parts()[at] else {
             return Transition::impossible();
         };
-        to.swap_remove(callee);
-        let left = if to.is_empty() { Some(self.state.take(at)) } else { None };
+        let left = Some(self.state.take(at));
         let verdict = match outcome {
             Outcome::Finished(reply) => self.finish(reply),
             Outcome::Rejected => Verdict::Route,
@@ -432,9 +418,9 @@ impl Call {
             return Verdict::ReplyAndDone(CallEvent::error(None, error));
         }
         let (member, error) = match (&self.state, self.to.rejection()) {
-            (State::Sent(_, to), _) if is_queued => (to.first().copied(), CallErrorKind::Unreachable.into()),
+            (State::Sent(request), _) if is_queued => (Some(request.peer), CallErrorKind::Unreachable.into()),
             // Rule "truthful errors": `kind` is `TimedOut` here.
-            (State::Sent(_, to), _) => (to.first().copied(), error),
+            (State::Sent(request), _) => (Some(request.peer), error),
             (State::Backoff(retry) | State::Paused { retry, .. }, _) => {
                 (Some(retry.member), retry.error.clone())
             }

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use swim_core::{Epoch, Instant, MemberId};
 
 use super::backlog::Backlog;
-use super::call::{Call, Callee, Forwarded, Origin};
+use super::call::{Call, Callee, Origin};
 use super::options::CallEvent;
 use super::owner::Holds;
 use super::state::{Input, Request, State, Transition};
@@ -43,8 +43,6 @@ budgets!(CallTable { returns: [all, reserved_growth, index], stays: [last_number
 pub(super) struct Index {
     /// Each deadline, and the handler deadline of each call that has waited for a handler.
     deadlines: BTreeSet<(Instant, u64)>,
-    /// Calls for other members, by [`Forwarded::peer`] and [`Forwarded::number`].
-    forwarded: BTreeMap<(MemberId, u32), u64>,
     /// The call of each attempt in `Sent`, `Backoff` or `Paused`, and the peer if it is `Sent`.
     attempts: BTreeMap<u32, (u64, Option<MemberId>)>,
     before_join: BTreeSet<u64>,
@@ -58,7 +56,7 @@ pub(super) struct Index {
 }
 
 budgets!(Index {
-    returns: [deadlines, forwarded, attempts, before_join, awaiting_handler, holds, unbound, backlog, paused],
+    returns: [deadlines, attempts, before_join, awaiting_handler, holds, unbound, backlog, paused],
     stays: []
 });
 
@@ -72,9 +70,6 @@ impl CallTable {
 
     /// Adds a call in the state `Routing`.
     pub(super) fn insert(&mut self, id: u64, call: Box<Call>) {
-        if let Some(Forwarded { peer, number, .. }) = call.forwarded() {
-            self.index.forwarded.insert((peer, number), id);
-        }
         self.index.deadlines.insert((call.deadline, id));
         self.all.insert(id, call);
     }
@@ -107,9 +102,7 @@ impl CallTable {
         if call.state.has_ended() {
             index.deadlines.remove(&(call.deadline, id));
             index.deadlines.remove(&(call.handler_deadline, id));
-            if let Some(Forwarded { peer, number, .. }) = call.forwarded() {
-                index.forwarded.remove(&(peer, number));
-            }
+
             call.body = Bytes::new();
         }
         transition
@@ -154,7 +147,7 @@ impl Index {
                 self.attempts.insert(retry.number, (id, None));
                 self.paused.insert((*until, retry.number));
             }
-            State::Sent(request, _) => {
+            State::Sent(request) => {
                 self.attempts.insert(request.number, (id, Some(request.peer)));
             }
             State::Routing | State::FanOut(_) | State::Ended => {}
@@ -179,7 +172,7 @@ impl Index {
                 self.attempts.remove(&retry.number);
                 self.paused.remove(&(*until, retry.number));
             }
-            State::Sent(request, _) => {
+            State::Sent(request) => {
                 self.attempts.remove(&request.number);
             }
             State::Routing | State::FanOut(_) | State::Ended => {}
@@ -219,37 +212,24 @@ impl CallTable {
         Some((id, call, call.state.attempt(number)?))
     }
 
-    /// Returns a request if it was sent over the link to `peer`. Other members must not respond to it.
+    /// Returns a request if it was sent to `peer`. Other members must not respond to it.
     #[inline]
     pub(super) fn request_to(&self, number: u32, peer: MemberId) -> Option<OpenRequest<'_>> {
         match self.attempt(number)? {
-            (id, call, State::Sent(request, to)) if request.peer == peer => {
-                Some(OpenRequest { id, call, request: *request, to })
+            (id, call, State::Sent(request)) if request.peer == peer => {
+                Some(OpenRequest { id, call, request: *request })
             }
             _ => None,
         }
     }
 
-    /// Returns the numbers of the requests whose responses are expected over the links to a member.
+    /// Returns the numbers of the requests whose responses are expected from a member.
     pub(super) fn requests_to(&self, peer: MemberId) -> impl Iterator<Item = u32> {
         self.index.attempts.iter().filter(move |(_, (_, to))| *to == Some(peer)).map(|(&number, _)| number)
     }
 
     pub(super) fn peers(&self) -> impl Iterator<Item = MemberId> {
-        let callees = self.index.attempts.values().filter_map(|&(_, peer)| peer);
-        callees.chain(self.index.forwarded.keys().map(|&(peer, _)| peer))
-    }
-
-    pub(super) fn forwarded_for(&self, peer: MemberId) -> impl Iterator<Item = u64> {
-        self.index.forwarded.range((peer, 0)..=(peer, u32::MAX)).map(|(_, &id)| id)
-    }
-
-    pub(super) fn has_forwarded(&self) -> bool {
-        !self.index.forwarded.is_empty()
-    }
-
-    pub(super) fn find_forwarded(&self, peer: MemberId, number: u32) -> Option<u64> {
-        self.index.forwarded.get(&(peer, number)).copied()
+        self.index.attempts.values().filter_map(|&(_, peer)| peer)
     }
 
     pub(super) fn before_join(&self) -> &BTreeSet<u64> {
@@ -262,7 +242,7 @@ impl CallTable {
 
     /// Returns the number of the program's calls that have no request at a member, or on its way there.
     pub(super) fn count_waiting(&self) -> usize {
-        let open = self.all.values().filter(|call| !call.state.has_ended() && call.forwarded().is_none());
+        let open = self.all.values().filter(|call| !call.state.has_ended());
         open.filter(|call| call.state.requests().next().is_none()).count()
     }
 }
@@ -272,8 +252,6 @@ pub(super) struct OpenRequest<'a> {
     pub(super) id: u64,
     pub(super) call: &'a Call,
     pub(super) request: Request,
-    /// Callees that have not responded.
-    pub(super) to: &'a [MemberId],
 }
 
 /// Replies.

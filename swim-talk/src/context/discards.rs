@@ -11,6 +11,7 @@ use core::time::Duration;
 use swim_core::{Instant, MemberId};
 
 use crate::context::Context;
+use crate::loss_cause::LossCause;
 use crate::stats::count;
 use crate::topic::{TopicId, TopicKey};
 
@@ -26,8 +27,8 @@ const TOTALS_MAX: usize = 1_024;
 /// What has happened to a message.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Discard {
-    /// An inbox has found a gap.
-    Missed(u64),
+    /// This inbox lacks it.
+    Missed(u64, LossCause),
     /// It is no value of the type of this inbox.
     Unreadable(u64),
     /// It ran as a job of this inbox, whose handler has failed.
@@ -37,15 +38,28 @@ pub(crate) enum Discard {
     /// It was told to this member, which has no inbox for this topic.
     Unwanted(TopicKey),
     /// This member has sent it, and knows that it may not have arrived.
-    Undelivered,
+    Undelivered(LossCause),
     /// This member has sent it, and its receiver has another type for this topic.
     Misfit(TopicKey),
     /// It is a message of the protocol, such as a credit, and did not fit its queue.
     Protocol,
 }
 
+/// A condition that loses no message, and that the program should know of.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Reminder {
+    /// Links take turns.
+    Crowded,
+    /// Senders have long waited for the member.
+    Delayed,
+    /// A topic is published, and only served.
+    OnlyServed,
+}
+
 #[derive(Default)]
 pub(crate) struct Discards {
+    /// Time of the last warning of each.
+    reminders: BTreeMap<(Reminder, MemberId), Instant>,
     /// With the time of the last warning.
     totals: BTreeMap<(Discard, MemberId), (u64, Instant)>,
     /// Start of the current interval, and the number of warnings in it.
@@ -57,12 +71,12 @@ impl Context {
     #[cold]
     pub(crate) fn discard(&mut self, discard: Discard, member: MemberId, count: u64, cause: &dyn Display) {
         let counter = match discard {
-            Discard::Missed(_) => Some(&mut self.stats.messages_missed),
+            Discard::Missed(..) => Some(&mut self.stats.messages_missed),
             Discard::Unreadable(_) => Some(&mut self.stats.messages_unreadable),
             Discard::JobFailed(_) => Some(&mut self.stats.jobs_failed),
             Discard::JobDropped(_) => Some(&mut self.stats.jobs_dropped),
             // Their counters include messages that deserve no warning.
-            Discard::Unwanted(_) | Discard::Undelivered | Discard::Misfit(_) | Discard::Protocol => None,
+            Discard::Unwanted(_) | Discard::Undelivered(_) | Discard::Misfit(_) | Discard::Protocol => None,
         };
         if let Some(counter) = counter {
             *counter = counter.saturating_add(count);
@@ -71,7 +85,7 @@ impl Context {
         let member = self.quoted_name(member);
         let mut topic = |inbox| self.inboxes.get_mut(inbox).map_or_else(String::new, |inbox| inbox.name());
         let what = match discard {
-            Discard::Missed(inbox) => format!("messages of {member} to {} were lost", topic(inbox)),
+            Discard::Missed(inbox, _) => format!("messages of {member} to {} were lost", topic(inbox)),
             Discard::Unreadable(inbox) => format!("messages of {member} to {} cannot be read", topic(inbox)),
             Discard::JobFailed(inbox) => {
                 format!("jobs that {member} has told to {} have failed", topic(inbox))
@@ -82,7 +96,9 @@ impl Context {
             Discard::Unwanted(topic) => {
                 format!("messages of {member} to the topic {topic:016x} were dropped")
             }
-            Discard::Undelivered | Discard::Misfit(_) => format!("messages to {member} may not have arrived"),
+            Discard::Undelivered(_) | Discard::Misfit(_) => {
+                format!("messages to {member} may not have arrived")
+            }
             Discard::Protocol => format!("protocol messages to {member} were dropped"),
         };
         // A cause may have text of a peer.
@@ -95,6 +111,18 @@ impl Context {
         if self.discards.add(self.now, (Discard::Misfit(topic), reader), 1).is_some() {
             let why = why.replace(char::is_control, " ");
             self.warn(format!("{} cannot read what this program sends: {why}", self.quoted_name(reader)));
+        }
+    }
+
+    /// Logs a line about a member, at most once a minute.
+    pub(crate) fn remind(
+        &mut self,
+        reminder: Reminder,
+        member: MemberId,
+        line: impl FnOnce(&Self) -> String,
+    ) {
+        if self.discards.is_due(self.now, (reminder, member)) {
+            self.warn(line(self));
         }
     }
 
@@ -130,6 +158,18 @@ impl Context {
 }
 
 impl Discards {
+    fn is_due(&mut self, now: Instant, key: (Reminder, MemberId)) -> bool {
+        if self.reminders.get(&key).is_some_and(|&at| now.since(at) < INTERVAL) {
+            return false;
+        }
+        self.reminders.retain(|_, at| now.since(*at) < INTERVAL);
+        let has_room = self.reminders.len() < WARNINGS_MAX;
+        if has_room {
+            self.reminders.insert(key, now);
+        }
+        has_room
+    }
+
     /// Returns the new total if it is to be logged.
     fn add(&mut self, now: Instant, key: (Discard, MemberId), count: u64) -> Option<u64> {
         if self.totals.len() >= TOTALS_MAX && !self.totals.contains_key(&key) {
@@ -161,7 +201,7 @@ mod tests {
 
     #[test]
     fn a_total_is_logged_at_each_new_digit_and_again_after_a_minute() {
-        let (mut discards, key) = (Discards::default(), (Discard::Undelivered, MEMBER));
+        let (mut discards, key) = (Discards::default(), (Discard::Protocol, MEMBER));
         let logged: Vec<u64> = (0..500).filter_map(|_| discards.add(Instant::ZERO, key, 1)).collect();
         assert_eq!(logged, [1, 10, 100]);
         assert_eq!(discards.add(Instant::ZERO + INTERVAL, key, 1), Some(501));

@@ -10,15 +10,16 @@ use swim_core::internal::NodeInternals as _;
 use swim_core::{Epoch, Instant, JoinStatus, Member, MemberId, Node, State};
 
 use crate::config::TalkConfig;
-use crate::context::delivery::LateReads;
+
 use crate::context::schemas::Schemas;
 use crate::dest::{Dest, SendError};
-use crate::header::Cargo;
 use crate::inbox::Inboxes;
 use crate::links::{LinkContext, Links, Tally};
+use crate::loss_cause::LossCause;
 use crate::owners::ShardKey;
+use crate::payload::Cargo;
 use crate::stats::TalkStats;
-use crate::subscriptions::{RESTART_TIME, Subscriptions, can_forward, can_talk};
+use crate::subscriptions::{RESTART_TIME, Subscriptions, Table, can_talk};
 use crate::topic::TopicId;
 use crate::version::has_other_version;
 
@@ -28,12 +29,10 @@ mod ready;
 mod routing;
 mod schemas;
 
-pub(crate) use self::discards::Discard;
 use self::discards::Discards;
+pub(crate) use self::discards::{Discard, Reminder};
 pub(crate) use self::ready::Ready;
 use self::ready::ReadyQueue;
-
-pub(crate) use self::schemas::Compatibility;
 
 /// Assumed round trip to a member of the same zone that has not been pinged yet.
 const SAME_ZONE_ROUND_TRIP: Duration = Duration::from_millis(1);
@@ -49,8 +48,8 @@ pub(crate) struct Context {
     pub(crate) stats: TalkStats,
     pub(crate) discards: Discards,
     pub(crate) now: Instant,
-    /// Epoch and time at which this member has started.
-    started: (Epoch, Instant),
+    /// Epoch in which this process has started. It can rise since.
+    pub(crate) first_epoch: Epoch,
     pub(crate) join: JoinStatus,
     pub(crate) lifecycle: Lifecycle,
     /// The inbox of the key-values, whose requests are accepted until this member has left.
@@ -58,8 +57,7 @@ pub(crate) struct Context {
     pub(crate) subscriptions: Subscriptions,
     pub(crate) inboxes: Inboxes,
     pub(crate) links: Links,
-    pub(crate) schemas: Schemas,
-    late_reads: LateReads,
+    schemas: Schemas,
     pub(crate) ready: ReadyQueue,
     /// Lines for the log, except for those of discards, key-values, locks and the join.
     pub(crate) warnings: VecDeque<String>,
@@ -69,15 +67,16 @@ pub(crate) struct Context {
 
 // `discards` is a bounded cache.
 budgets!(Context {
-    returns: [subscriptions, inboxes, links, schemas, late_reads, ready],
+    returns: [subscriptions, inboxes, links, ready],
     stays: [
         node,
         id,
         config,
         stats,
         discards,
+        schemas,
         now,
-        started,
+        first_epoch,
         join,
         lifecycle,
         served_while_leaving,
@@ -110,7 +109,7 @@ impl Context {
         Self {
             id: node.local().name().id(),
             now: node.now(),
-            started: (node.local().epoch(), node.now()),
+            first_epoch: node.local().epoch(),
             join: node.join_status(),
             node,
             config,
@@ -122,7 +121,7 @@ impl Context {
             inboxes: Inboxes::default(),
             links: Links::default(),
             schemas: Schemas::default(),
-            late_reads: LateReads::default(),
+
             ready: ReadyQueue::default(),
             warnings: VecDeque::new(),
             last_id: 0,
@@ -158,8 +157,8 @@ impl Context {
     }
 
     /// Records that a message was accepted for a member, and will not reach it.
-    pub(crate) fn lose(&mut self, member: MemberId, cargo: Cargo) {
-        self.links.lose(member, Tally::of(cargo, 1));
+    pub(crate) fn lose(&mut self, member: MemberId, cargo: Cargo, cause: LossCause) {
+        self.links.lose(member, Tally::of(cargo, 1), cause);
     }
 
     pub(crate) fn next_id(&mut self) -> u64 {
@@ -243,10 +242,27 @@ impl Context {
         self.node.restarted_at(member).is_some_and(|at| self.now.since(at) < RESTART_TIME)
     }
 
-    /// Returns whether a live member exchanges messages.
+    /// Returns the latest known topics of a member.
+    pub(crate) fn topics_of(&self, member: MemberId) -> Table<'_> {
+        self.subscriptions.table(&self.node, member)
+    }
+
+    /// Returns the epoch of the process that messages to a member would reach.
+    pub(crate) fn latest_epoch_of(&self, member: MemberId) -> Option<Epoch> {
+        self.epoch_of(member)
+            .max(self.links.epoch_of(member))
+            .max(self.subscriptions.unlisted_epoch(&self.node, member))
+    }
+
+    /// Returns whether a member runs, and exchanges messages. It may have said so before the node has learned of it.
     pub(crate) fn can_talk(&self, member: MemberId) -> bool {
-        let can_talk = |known: Member<'_>| known.state() <= State::Suspect && can_talk(&known);
-        self.node.member_by_id(member).is_some_and(can_talk)
+        (self.is_live(member) || self.subscriptions.unlisted_epoch(&self.node, member).is_some())
+            && self.topics_of(member).exists()
+    }
+
+    /// Forgets the topics that members have announced, as far as that is no longer needed.
+    pub(crate) fn prune_topics(&mut self) {
+        self.subscriptions.prune(&self.node, |member| self.links.has_session(member));
     }
 
     /// Returns whether a live member has another version of messaging.
@@ -254,9 +270,9 @@ impl Context {
         self.is_live(member) && self.node.member_by_id(member).is_some_and(|it| has_other_version(&it))
     }
 
-    /// Returns whether another live member accepts broadcasts, and forwards messages.
+    /// Returns whether another live member accepts broadcasts, and forwards them.
     pub(crate) fn is_forwarder(&self, member: MemberId) -> bool {
-        let forwards = |member: Member<'_>| member.state() <= State::Suspect && can_forward(&member);
+        let forwards = |member: Member<'_>| member.state() <= State::Suspect && can_talk(&member);
         member != self.id && self.node.member_by_id(member).is_some_and(forwards)
     }
 

@@ -1,6 +1,7 @@
-//! Routes to other members: in the session with each, or over forwarders if a message has many receivers.
+//! Routes to other members: in the session with each. Only broadcasts and updates of key-values can take forwarders, because
+//! anti-entropy repairs what those lose.
 //!
-//! Up to 64 receivers get a message directly. More are split into 32 groups by the bits of their ids, and one member of
+//! Up to 64 receivers get such a message directly. More are split into 32 groups by the bits of their ids, and one member of
 //! each group forwards the message to the others. All senders use the same groups, so forwarders reuse their links, and
 //! different forwarders, so the load is spread. The hops are counted, so no message runs in circles.
 //!
@@ -15,28 +16,42 @@ use swim_core::internal::NodeInternals as _;
 
 use crate::context::{Context, Discard};
 use crate::dest::SendError;
-use crate::header::{Cargo, Header, Payload};
+use crate::header::Header;
 use crate::links::{Budget, Lane, Need};
+use crate::loss_cause::LossCause;
 use crate::owners::mix;
+use crate::payload::{Cargo, Forwarding, Payload};
 use crate::stats::count;
-use crate::topic::TopicKey;
 
 /// One receiver.
 impl Context {
+    /// Returns the number of bytes that a body in a datagram can have with certainty.
+    pub(crate) fn datagram_room(&self) -> usize {
+        /// What the node needs for itself.
+        const RESERVED: usize = 200;
+        usize::from(self.node.config().datagram_limit).saturating_sub(RESERVED)
+    }
+
+    /// Sends encoded entries in as few datagrams as they fit.
+    pub(crate) fn send_datagrams(&mut self, to: MemberId, header: Header, entries: Vec<Vec<u8>>) {
+        let (room, mut entries) = (self.datagram_room(), entries.into_iter().peekable());
+        while let Some(mut body) = entries.next() {
+            while let Some(entry) = entries.next_if(|entry| body.len() + entry.len() <= room) {
+                body.extend(entry);
+            }
+            self.node.send_payload(to, &Payload::new(header, body.into()).encode());
+        }
+    }
+
     /// Queues a message for a member.
     pub(crate) fn send(&mut self, to: MemberId, lane: Lane, payload: Payload) -> Result<(), SendError> {
         if to == self.id {
             self.links.received.push_back(payload.into_received(to));
             return Ok(());
         }
-        let (budget, schema) = (Budget::of(&payload), payload.schema());
+        let budget = Budget::of(&payload);
         let (links, cx) = self.split_links();
-        links.push(cx, to, lane, payload).inspect_err(|error| self.report_unsent(to, budget, error))?;
-        // Only now, so that the schema takes no room from its message.
-        if let Some(schema) = schema {
-            self.send_schema_ahead(to, lane, schema);
-        }
-        Ok(())
+        links.push(cx, to, lane, payload).inspect_err(|error| self.report_unsent(to, budget, error))
     }
 
     /// Counts a message of the protocol that was not queued, because its sender has no caller to return the error to.
@@ -52,14 +67,10 @@ impl Context {
         }
     }
 
-    /// Returns whether a message of this size, in bytes, can be queued for a member.
-    pub(crate) fn has_room(&self, to: MemberId, lane: Lane, topic: TopicKey, size: usize) -> bool {
-        to == self.id || self.links.lanes.has_room((to, lane), topic, size)
-    }
-
-    /// Raises the limit of all queues for so many copies of a message, so that either all of them fit or none. Reset with zeros.
-    pub(crate) fn reserve_copies(&mut self, copies: usize, size: usize) {
-        self.links.lanes.extra_total = copies.saturating_mul(size).min(usize::MAX / 2);
+    /// Sorts the unsent messages to a member by its present streams. A message to one of them must follow.
+    pub(crate) fn sort_streams(&mut self, to: MemberId) {
+        let table = self.subscriptions.table(&self.node, to);
+        self.links.sort_streams(to, table.version, |topic| table.stream_of(topic));
     }
 
     /// Dials a member although nothing is queued for it.
@@ -85,43 +96,35 @@ impl Context {
     }
 }
 
-/// Returns the lane of a message that does not belong to a call.
-fn lane_of(payload: &Payload) -> Lane {
-    if matches!(payload.header, Header::Broadcast(_)) { Lane::Quick } else { Lane::Bulk }
-}
-
 /// Many receivers.
 impl Context {
     /// Sends a message of `author` to many members. Returns those that it will not reach.
     ///
-    /// `hops` is the number of times that it was forwarded so far; `salt` selects other forwarders for a repetition.
+    /// `hops` is the number of times that it was forwarded so far.
     pub(crate) fn fan_out(
         &mut self,
         (author, hops): (MemberId, u8),
-        salt: u64,
         receivers: Vec<MemberId>,
         payload: &Payload,
     ) -> Vec<MemberId> {
-        let is_own = author == self.id;
-        let (mut encoded, mut unsent) = (None, Vec::new());
-        for group in self.groups(salt, receivers) {
+        let mut unsent = Vec::new();
+        for group in self.groups(receivers) {
             let Some((&first, others)) = group.split_first() else {
                 violated!("no group is empty");
                 continue;
             };
-            let to = if others.is_empty() { &[] } else { group.as_slice() };
-            let sent = if is_own && to.is_empty() {
-                self.send(first, lane_of(payload), payload.clone())
-            } else {
-                let message = encoded.get_or_insert_with(|| payload.encode()).clone();
-                self.send(first, lane_of(payload), self.wrap(author, hops + 1, to, message))
+            let receivers = if others.is_empty() { Vec::new() } else { group.clone() };
+            let copy = match (author == self.id, others) {
+                (true, []) => payload.clone(),
+                (true, _) => payload.with_forwarding(Some(Forwarding { author, hops: hops + 1, receivers })),
+                // Its loss fails no flush of this member.
+                (false, _) => payload
+                    .with_forwarding(Some(Forwarding { author, hops: hops + 1, receivers }))
+                    .with_cargo(Cargo::Tracked),
             };
-            if sent.is_ok() {
-                continue;
-            }
-            unsent.push(first);
-            if !others.is_empty() {
-                unsent.extend(self.fan_out((author, hops), salt, others.to_vec(), payload));
+            if self.send(first, Lane::Bulk, copy).is_err() {
+                unsent.push(first);
+                unsent.extend(self.fan_out((author, hops), others.to_vec(), payload));
             }
         }
         unsent
@@ -129,61 +132,27 @@ impl Context {
 
     /// Finds other forwarders for a message that was queued for one which cannot be reached. That one gets its own copy later.
     pub(crate) fn on_forwarder_unreached(&mut self, forwarder: MemberId, payload: &Payload) {
-        let Header::Forward { author, hops, .. } = payload.header else { return };
-        let wrapped = payload.clone().into_received(self.id);
-        let Some(message) = wrapped.unwrap_forwarded(author) else { return };
-        let (own, others): (Vec<_>, Vec<_>) =
-            wrapped.receivers().partition(|&receiver| receiver == forwarder);
+        let Some(Forwarding { author, hops, receivers }) = payload.forwarding() else { return };
+        let (own, others): (Vec<_>, Vec<_>) = receivers.iter().partition(|&&receiver| receiver == forwarder);
         for receivers in [others, own] {
             for member in
-                self.fan_out((message.from, hops.saturating_sub(1)), 0, receivers, &message.to_payload())
+                self.fan_out((*author, hops.saturating_sub(1)), receivers, &payload.with_forwarding(None))
             {
-                self.give_up(member, payload.cargo);
-            }
-        }
-    }
-
-    fn give_up(&mut self, member: MemberId, cargo: Cargo) {
-        count(&mut self.stats.messages_lost);
-        self.lose(member, cargo);
-    }
-
-    /// Wraps an encoded message for its next hop, and marks it as foreign unless this member is its author.
-    pub(crate) fn wrap(&self, author: MemberId, hops: u8, to: &[MemberId], message: Bytes) -> Payload {
-        let wrapped = Payload::forward(author, hops, to, message);
-        if author == self.id { wrapped } else { wrapped.into_foreign() }
-    }
-
-    /// Sends on a message that this member has received for others.
-    pub(crate) fn forward(
-        &mut self,
-        (author, hops): (MemberId, u8),
-        receivers: Vec<MemberId>,
-        payload: &Payload,
-    ) {
-        let (receivers, mut unsent): (Vec<_>, Vec<_>) =
-            receivers.into_iter().partition(|&member| self.is_live(member));
-        // The peer chooses the receivers, so their number alone must not raise the limit.
-        self.reserve_copies(receivers.len().min(self.config.max_direct), payload.size());
-        unsent.extend(self.fan_out((author, hops), 0, receivers, payload));
-        self.reserve_copies(0, 0);
-        // Anything else is repeated or fetched.
-        if payload.cargo == Cargo::Message {
-            for member in unsent {
-                self.give_up(member, Cargo::Foreign);
+                count(&mut self.stats.messages_lost);
+                self.lose(member, payload.cargo, LossCause::QueueFull);
             }
         }
     }
 
     /// Splits receivers into groups. The first member of each forwards the message to the others.
-    pub(crate) fn groups(&self, salt: u64, receivers: Vec<MemberId>) -> Vec<Vec<MemberId>> {
+    fn groups(&self, receivers: Vec<MemberId>) -> Vec<Vec<MemberId>> {
         if receivers.len() <= self.config.max_direct {
             return receivers.into_iter().map(|receiver| alloc::vec![receiver]).collect();
         }
         let (forwarders, others): (Vec<_>, Vec<_>) =
             receivers.into_iter().partition(|&member| self.is_forwarder(member));
         let zone = |member| self.node.member_by_id(member).and_then(|member| member.zone());
-        let mut groups = split(salt ^ number(&self.id), forwarders, self.config.max_direct, zone);
+        let mut groups = split(number(&self.id), forwarders, self.config.max_direct, zone);
         groups.extend(others.into_iter().map(|receiver| alloc::vec![receiver]));
         groups
     }

@@ -4,19 +4,19 @@
 //! message of that source separates are reported together.
 
 use alloc::collections::BTreeMap;
+use alloc::sync::Arc;
 
-use super::{Audience, Source};
-use crate::message::{self, Delivery};
+use super::{Kind, Source};
 use crate::topic::{TopicId, TopicKey};
 
-/// Maximum number of losses that wait, and of due ones with their own topic. A sender has half as many series.
+/// Maximum number of losses that wait, and of due ones with their own topic.
 const LOSSES_MAX: usize = 131_072;
 /// Maximum number of reports before a message gets a turn. An overloaded inbox with many topics loses messages faster than its
 /// program reads reports.
 const IN_A_ROW_MAX: u32 = 16;
 
 #[derive(Default)]
-#[cfg_attr(test, derive(Clone, Debug))]
+
 pub(super) struct Losses {
     /// By the order of the item that they follow.
     waiting: BTreeMap<(u64, Source), Loss>,
@@ -31,10 +31,10 @@ pub(super) struct Losses {
 
 budgets!(Losses { returns: [waiting, trailing, due], stays: [last_reported, in_a_row] });
 
-#[derive(Clone, Copy)]
-#[cfg_attr(test, derive(Debug))]
 pub(super) struct Loss {
     pub(super) count: u64,
+    pub(super) topic: TopicId,
+    pub(super) name: Option<Arc<str>>,
     /// The topic of the inbox by which it receives the source.
     pub(super) subscribed: TopicKey,
 }
@@ -44,26 +44,18 @@ pub(super) struct Loss {
 pub(super) enum Place {
     /// Before all queued messages.
     Front,
-    /// Behind the item with this order.
-    After(u64),
+
     /// Behind the last item, which has this order.
     Back(u64),
 }
 
 impl Loss {
     fn merge_into<K: Ord>(self, losses: &mut BTreeMap<K, Self>, key: K) {
-        let merged = losses.entry(key).or_insert(Self { count: 0, ..self });
-        merged.count = merged.count.saturating_add(self.count);
-    }
-
-    /// Returns the report, whose topic [is under](TopicId::is_under) the subscribed one.
-    pub(super) fn report(self, Source { from, topic, .. }: Source) -> Delivery {
-        let parent = Some(self.subscribed).filter(|&parent| parent != topic);
-        Delivery::Lost(message::Loss::Missed {
-            from,
-            topic: TopicId::received(topic, parent.into_iter()),
-            count: self.count,
-        })
+        let count = self.count;
+        losses
+            .entry(key)
+            .and_modify(|merged| merged.count = merged.count.saturating_add(count))
+            .or_insert(self);
     }
 }
 
@@ -82,17 +74,15 @@ impl Losses {
                 let order = *self.trailing.entry(source).or_insert(order);
                 loss.merge_into(&mut self.waiting, (order, source));
             }
-            Place::After(order) if self.waiting.len() < LOSSES_MAX => {
-                loss.merge_into(&mut self.waiting, (order, source));
-            }
             // Beyond the limit, a report comes too early rather than never.
-            Place::Front | Place::After(_) | Place::Back(_) => self.add_due(source, loss),
+            Place::Front | Place::Back(_) => self.add_due(source, loss),
         }
     }
 
-    fn add_due(&mut self, mut source: Source, loss: Loss) {
+    fn add_due(&mut self, mut source: Source, mut loss: Loss) {
         if self.due.len() >= LOSSES_MAX && !self.due.contains_key(&source) {
-            source = Source { from: source.from, topic: loss.subscribed, to: Audience::One };
+            source = Source { from: source.from, topic: loss.subscribed, kind: Kind::Unknown };
+            loss = Loss { topic: TopicId::from_raw(loss.subscribed), name: None, ..loss };
         }
         // Only invented senders reach this limit. The count stays right, although the sender does not.
         if self.due.len() >= 2 * LOSSES_MAX && !self.due.contains_key(&source) {
@@ -110,10 +100,10 @@ impl Losses {
     }
 
     /// Forgets the losses behind the last queued message of a source, because a coalescing inbox has a later value for them.
-    /// Returns whether there were any.
-    pub(super) fn supersede(&mut self, source: Source) -> bool {
-        let Some(order) = self.trailing.remove(&source) else { return false };
-        self.waiting.remove(&(order, source)).is_some()
+    pub(super) fn supersede(&mut self, source: Source) {
+        if let Some(order) = self.trailing.remove(&source) {
+            self.waiting.remove(&(order, source));
+        }
     }
 
     /// Makes the losses due that precede the item with this order.

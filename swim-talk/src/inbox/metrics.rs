@@ -8,18 +8,6 @@ use swim_core::{MetricKind, Metrics};
 
 use super::{InboxQueue, Inboxes};
 
-/// A count since the inbox was opened.
-#[derive(Clone, Copy, Default)]
-pub(super) struct Total(pub(super) u64);
-
-/// Omits the count, because the model hashes this text, and no behaviour depends on it.
-#[cfg(test)]
-impl core::fmt::Debug for Total {
-    fn fmt(&self, _: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
-        Ok(())
-    }
-}
-
 impl Inboxes {
     pub(crate) fn add_metrics(&self, metrics: &mut Metrics) {
         // Inboxes can have the same topics, and Prometheus rejects two samples with the same labels.
@@ -44,7 +32,7 @@ impl Inboxes {
             |inbox| inbox.handled,
         );
         sum("swim_inbox_missed_total", counter, "Messages that an inbox has missed", |inbox| {
-            inbox.messages.missed.0
+            inbox.messages.missed
         });
 
         // The last service of a topic has taken over from the earlier ones.

@@ -1,6 +1,5 @@
 //! The options of an inbox.
 
-use super::Incoming;
 use crate::header::Intent;
 use crate::subscriptions::Usage;
 
@@ -20,17 +19,6 @@ pub struct SubscribeOptions {
     pub(super) serves: bool,
     pub(super) jobs: Jobs,
     pub(super) is_blocking: bool,
-    pub(super) reader: Reader,
-}
-
-/// How the program reads an inbox.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Reader {
-    Any,
-    /// As a typed service. A custom loop may still take its other messages with `next_delivery`.
-    Service,
-    /// As a typed service that takes only requests, and so has no use for a message that runs no handler.
-    Requests,
 }
 
 /// The messages that an inbox delivers as requests. Each variant includes the one before it.
@@ -41,21 +29,22 @@ pub(super) enum Jobs {
     ToldAndPublished,
 }
 
-/// Policy for messages that exceed the limits of an inbox. Requests are always rejected with `Busy`.
+/// What an inbox does with messages beyond its limits. Requests beyond them are rejected with `Busy`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum WhenFull {
-    /// Drops the oldest message.
+    /// Applies backpressure like [`Wait`](Self::Wait), for as long as the program reads. After 10 s without a read or a running
+    /// handler, the inbox drops new messages until its next read. Both ends log that, and the next flush of each sender fails.
     #[default]
+    WaitWhileRead,
+    /// Drops the oldest message. No sender waits.
     DropOldest,
-    /// Drops the new message.
+    /// Drops the new message. No sender waits.
     DropNewest,
-    /// Applies backpressure: a publisher waits while one [window](crate::TalkConfig::backpressure_window) of its messages on a
-    /// subscribed topic is unread, by default 1 MiB. The inbox holds them even beyond the limits of [`SubscribeOptions`]. If it
-    /// is not read for 10 s, publishers skip it.
+    /// Applies backpressure without a time limit: `publish` and `send` wait until half of the inbox is free, and `tell` returns
+    /// [`Full`](crate::SendError::Full). The inbox still takes what its senders had queued, also beyond its limits.
     ///
-    /// Only messages to all subscribers wait. Broadcasts and messages to selected members are dropped as with
-    /// [`DropNewest`](Self::DropNewest), once they exceed both those limits and two such windows.
+    /// A broadcast cannot wait. A full inbox takes one [window](crate::TalkConfig::backpressure_window) of them from each sender.
     Wait,
 }
 
@@ -72,25 +61,24 @@ impl Default for SubscribeOptions {
             serves: true,
             jobs: Jobs::None,
             is_blocking: false,
-            reader: Reader::Any,
         }
     }
 }
 
 impl SubscribeOptions {
-    /// Returns the defaults: 10 000 messages and 4 MiB, dropping the oldest, and 16 requests at a time.
+    /// Returns the defaults: 10 000 messages and 4 MiB, with backpressure, and 16 requests at a time.
     #[must_use]
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Sets the maximum number of messages and requests; at least 1.
+    /// Sets the number of messages at which the inbox is full; at least 1. It holds as many requests again.
     #[must_use]
     pub fn max_messages(self, max_messages: usize) -> Self {
         Self { max_messages: max_messages.max(1), ..self }
     }
 
-    /// Sets the maximum number of bytes. One message that is longer than that does not count.
+    /// Sets the number of bytes at which the inbox is full. One message that is longer than that does not count.
     #[must_use]
     pub fn max_bytes(self, max_bytes: usize) -> Self {
         Self { max_bytes, ..self }
@@ -115,7 +103,7 @@ impl SubscribeOptions {
         Self { one_per_member: true, ..self }
     }
 
-    /// Replaces an unread message by a newer one of the same sender and topic.
+    /// Replaces an unread message by a newer one of the same sender and topic. No sender waits for such an inbox.
     #[must_use]
     pub fn coalesce(self) -> Self {
         Self { coalesce: true, ..self }
@@ -133,8 +121,7 @@ impl SubscribeOptions {
         Self { serves: false, ..self }
     }
 
-    /// Delivers each [told](crate::Talk::tell) message as a request whose response is dropped, unless another inbox
-    /// subscribes to it. For an inbox whose program reads only requests. Published messages stay messages.
+    /// Delivers each [told](crate::Talk::tell) message as a request whose response is dropped, and ignores all other messages.
     #[must_use]
     pub(crate) fn tells_as_requests(self) -> Self {
         Self { jobs: self.jobs.max(Jobs::Told), ..self }
@@ -154,27 +141,17 @@ impl SubscribeOptions {
         Self { is_blocking: true, ..self }
     }
 
-    /// Returns the options of a typed service.
-    pub(crate) fn of_service(self) -> Self {
-        Self { reader: Reader::Service, ..self.tells_as_requests() }
-    }
-
-    /// Returns whether a message is not for this inbox, although its topic is.
-    pub(super) fn ignores(self, message: &Incoming) -> bool {
-        self.reader == Reader::Requests && !self.is_job(message)
-    }
-
-    /// Returns whether a message is delivered as a request. A broadcast never is.
-    pub(super) fn is_job(self, message: &Incoming) -> bool {
+    /// Returns whether the inbox takes messages that are sent with this intent. A broadcast has none, and runs no handler.
+    pub(super) fn takes(self, intent: Option<Intent>) -> bool {
         match self.jobs {
-            Jobs::None => false,
-            Jobs::Told => message.intent == Intent::Tell,
-            Jobs::ToldAndPublished => message.stamp.is_none(),
+            Jobs::None => true,
+            Jobs::Told => intent.is_some_and(|intent| intent != Intent::Publish),
+            Jobs::ToldAndPublished => intent.is_some(),
         }
     }
 
     pub(super) fn has_backpressure(self) -> bool {
-        self.when_full == WhenFull::Wait
+        matches!(self.when_full, WhenFull::WaitWhileRead | WhenFull::Wait) && !self.coalesce
     }
 
     /// Returns the maximum number of messages that are taken at once: few, if the inbox soon drops or replaces old ones.
@@ -184,6 +161,10 @@ impl SubscribeOptions {
 
     /// Returns the part of the options that other members need to know.
     pub(crate) fn usage(self) -> Usage {
-        Usage { backpressure: self.has_backpressure(), serves: self.serves }
+        Usage {
+            subscribes: self.takes(Some(Intent::Publish)),
+            serves: self.serves,
+            waits: self.has_backpressure(),
+        }
     }
 }

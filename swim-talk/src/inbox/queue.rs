@@ -3,28 +3,32 @@
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::format;
 use alloc::string::String;
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use swim_core::{Histogram, Instant, MemberId};
 
-use super::messages::{MessageQueue, Room};
-use super::options::{Jobs, Reader};
-use super::{Audience, ITEM_OVERHEAD, Incoming, Position, Source, SubscribeOptions};
-use crate::header::names;
-use crate::header::{Origin, decode_topics};
-use crate::message::{Delivery, Message, Run};
+use super::backpressure::Full;
+use super::losses::Loss;
+use super::messages::MessageQueue;
+use super::options::Jobs;
+use super::{ITEM_OVERHEAD, Incoming, Kind, Source, SubscribeOptions, WhenFull};
+use crate::config::TalkConfig;
+use crate::loss_cause::LossCause;
+use crate::message::{self, Delivery, Message, Run};
 use crate::overload::RecentJobs;
 use crate::requests::{PER_MEMBER_MAX, Requests};
-use crate::stats::TalkStats;
+use crate::subject::Subject;
 use crate::topic::{TopicId, TopicKey};
 
-#[cfg_attr(test, derive(Clone))]
 pub(crate) struct InboxQueue {
     pub(super) options: SubscribeOptions,
     pub(super) topics: Vec<TopicId>,
-    /// Names of those topics, for the log.
-    pub(crate) names: Vec<String>,
+    /// The name of each, if the program has stated it.
+    names: Vec<Option<Arc<str>>>,
     pub(super) messages: MessageQueue,
+    /// Set while an inbox with backpressure is full.
+    full: Option<Full>,
     /// Order and id of queued requests, including cancelled ones.
     requests: VecDeque<(u64, u64)>,
     /// Number of cancelled requests in `requests`.
@@ -41,12 +45,8 @@ pub(crate) struct InboxQueue {
     pub(crate) recent_jobs: RecentJobs,
     /// Time until which waiting callers go before told jobs. The line of a single caller ends too often to keep it.
     pub(crate) no_jobs_until: Instant,
-    /// Time at which the senders with unread messages last heard that the inbox is being read.
-    pub(super) last_periodic_reads: Instant,
     /// Set at first, and after the program has found the inbox empty: the next item must wake it.
     pub(super) is_awaited: bool,
-    /// Set once a typed service has ignored a published message.
-    pub(crate) has_ignored_published: bool,
     /// Number of messages and requests that the program has taken.
     pub(super) handled: u64,
     /// Of the requests whose handlers have ended.
@@ -54,30 +54,21 @@ pub(crate) struct InboxQueue {
 }
 
 budgets!(InboxQueue {
-    returns: [messages, requests, cancelled, bytes, active, kept],
-    stays: [
-        options,
-        topics,
-        names,
-        last_start,
-        recent_jobs,
-        no_jobs_until,
-        last_periodic_reads,
-        is_awaited,
-        has_ignored_published,
-        handled,
-        latency
-    ]
+    returns: [messages, full, requests, cancelled, bytes, active, kept],
+    stays: [options, topics, names, last_start, recent_jobs, no_jobs_until, is_awaited, handled, latency]
 });
 
 /// Input.
 impl InboxQueue {
-    pub(super) fn new(topics: &[TopicId], options: SubscribeOptions, window: u64) -> Self {
+    /// Creates an inbox for topics with their names, which may be empty.
+    pub(crate) fn new(named: &[(TopicId, &str)], options: SubscribeOptions) -> Self {
+        let topics: Vec<TopicId> = named.iter().map(|&(topic, _)| topic).collect();
         Self {
             options,
-            topics: topics.into(),
-            names: Vec::new(),
-            messages: MessageQueue::new(topics, options, window),
+            messages: MessageQueue::new(&topics, options),
+            topics,
+            names: named.iter().map(|&(_, name)| (!name.is_empty()).then(|| name.into())).collect(),
+            full: None,
             requests: VecDeque::new(),
             cancelled: 0,
             bytes: 0,
@@ -86,86 +77,92 @@ impl InboxQueue {
             last_start: Instant::ZERO,
             recent_jobs: RecentJobs::default(),
             no_jobs_until: Instant::ZERO,
-            last_periodic_reads: Instant::ZERO,
             is_awaited: true,
-            has_ignored_published: false,
             handled: 0,
             latency: Histogram::default(),
         }
     }
 
-    pub(crate) fn is_of(&self, topic: TopicId) -> bool {
-        self.topics.contains(&topic)
-    }
-
     /// Returns its topics in words.
     pub(crate) fn name(&self) -> String {
-        let names: Vec<String> = match self.names.as_slice() {
-            [] => self.topics.iter().map(|topic| format!("the topic {:016x}", topic.raw())).collect(),
-            names => names.iter().map(|name| format!("{name:?}")).collect(),
-        };
-        names.join(" or ")
+        self.list(" or ", |name| format!("{name:?}"), "the topic ")
     }
 
     /// Returns its topics as the value of a label.
     pub(super) fn label(&self) -> String {
-        if !self.names.is_empty() {
-            return self.names.join(",");
-        }
-        self.topics.iter().map(|topic| format!("{:016x}", topic.raw())).collect::<Vec<_>>().join(",")
+        self.list(",", |name| name.into(), "")
+    }
+
+    /// Lists its topics, each name once. One without a name is its id after `prefix`.
+    fn list(&self, separator: &str, quote: fn(&str) -> String, prefix: &str) -> String {
+        let text = |(topic, name): (&TopicId, &Option<Arc<str>>)| {
+            name.as_deref().map_or_else(|| format!("{prefix}{:016x}", topic.raw()), quote)
+        };
+        let mut texts: Vec<String> = self.topics.iter().zip(&self.names).map(text).collect();
+        texts.dedup();
+        texts.join(separator)
+    }
+
+    /// Returns the name of one of its own topics.
+    fn name_of(&self, topic: TopicKey) -> Option<Arc<str>> {
+        self.names[self.topics.iter().position(|own| own.raw() == topic)?].clone()
     }
 
     /// Returns the number of queued messages and requests.
     pub(super) fn depth(&self) -> u64 {
-        (self.messages.count() + self.room_of_requests().items) as u64
+        (self.messages.count() + self.requests.len() - self.cancelled) as u64
     }
 
-    /// Returns whether it is a typed service, and the message runs no handler.
-    pub(crate) fn has_no_handler_for(&self, message: &Incoming) -> bool {
-        self.options.reader != Reader::Any && !self.options.is_job(message)
-    }
-
-    /// Ignores the messages that run no handler from now on.
-    pub(crate) fn read_only_requests(&mut self) {
-        self.options.reader = Reader::Requests;
-        self.messages.options.reader = Reader::Requests;
-    }
-
-    /// Queues a message, or reports a loss. Returns whether to wake the program.
-    pub(crate) fn push_message(&mut self, now: Instant, message: Incoming, stats: &mut TalkStats) -> bool {
-        self.messages.push(now, message, self.room_of_requests(), stats);
-        !self.messages.is_empty() && core::mem::take(&mut self.is_awaited)
-    }
-
-    /// Records the last number that a sender has used. Returns whether to wake the program, because messages are
-    /// missing.
-    pub(crate) fn on_last_seq_no(&mut self, now: Instant, source: Source, last: Position) -> bool {
-        last.number > 0
-            && self.messages.on_last_seq_no(now, source, last)
-            && core::mem::take(&mut self.is_awaited)
-    }
-
-    /// Reports lost broadcasts, under the first topic of the inbox if theirs is unknown. Returns whether to wake the program.
-    pub(crate) fn on_lost_broadcasts(
+    /// Queues a message with its run. Tells `on_loss` of the messages that are dropped, with their sender.
+    pub(crate) fn push_message(
         &mut self,
-        origin: Origin,
-        topic: Option<(TopicKey, &[u8])>,
-        count: u64,
-    ) -> bool {
-        let Some(first) = self.topics.first().filter(|_| self.options.reader != Reader::Requests) else {
-            return false;
-        };
-        let to = if topic.is_some() { Audience::All(origin.epoch) } else { Audience::Unknown };
-        let (topic, parents) = topic.unwrap_or((first.raw(), &[]));
-        let source = Source { from: origin.member(), topic, to };
-        self.messages.on_lost(source, parents, count);
-        core::mem::take(&mut self.is_awaited)
+        now: Instant,
+        config: &TalkConfig,
+        message: Incoming,
+        is_member: impl FnOnce() -> bool,
+        mut on_loss: impl FnMut(MemberId, u64, LossCause),
+    ) {
+        if !self.options.has_backpressure() {
+            return self.messages.enqueue_or_drop(message, |from| on_loss(from, 1, LossCause::InboxFull));
+        }
+        if let Some(Err(cause)) = self.full.as_mut().map(|full| full.admit(config, &message, is_member())) {
+            on_loss(message.from, message.count() as u64, cause);
+            return self.messages.lose(message.source(), &message, message.count() as u64);
+        }
+        let (from, is_broadcast) = (message.from, message.stamp.is_some());
+        self.messages.enqueue(message);
+        if self.full.is_none() && self.messages.is_full() {
+            self.full = Some(Full::new(now, from, is_broadcast));
+        }
+    }
+
+    /// Reports so many messages like this one as lost.
+    pub(crate) fn lose(&mut self, like: &Incoming, count: u64) {
+        self.messages.lose(like.source(), like, count);
+    }
+
+    /// Reports lost broadcasts whose topics are unknown, under the first topic of the inbox. Returns whether it could have had any.
+    pub(crate) fn lose_unknown(&mut self, from: MemberId, count: u64) -> bool {
+        let Some(first) = self.topics.first().filter(|_| !self.runs_messages()) else { return false };
+        let like = Incoming::new(from, Subject::new(first, ""), bytes::Bytes::new());
+        self.messages.lose(Source { kind: Kind::Unknown, ..like.source() }, &like, count);
+        true
+    }
+
+    /// Returns whether to wake the program after a message or a loss.
+    pub(crate) fn take_wake(&mut self) -> bool {
+        !self.messages.is_empty() && core::mem::take(&mut self.is_awaited)
     }
 
     /// Queues a request with a body of this length. Returns whether to wake the program, or `None` if the inbox is
     /// full.
     pub(crate) fn push_request(&mut self, id: u64, len: usize, is_first: bool) -> Option<bool> {
-        if !self.messages.has_room(ITEM_OVERHEAD + len, self.room_of_requests()) {
+        // Messages take no room from requests, or backpressure would keep all callers out.
+        let queued = self.requests.len() - self.cancelled;
+        if queued > 0
+            && (queued >= self.options.max_messages
+                || self.bytes + ITEM_OVERHEAD + len > self.options.max_bytes)
+        {
             return None;
         }
         self.bytes += ITEM_OVERHEAD + len;
@@ -175,10 +172,6 @@ impl InboxQueue {
             self.requests.push_back((self.messages.next_order(), id));
         }
         Some(core::mem::take(&mut self.is_awaited))
-    }
-
-    fn room_of_requests(&self) -> Room {
-        Room { items: self.requests.len() - self.cancelled, bytes: self.bytes }
     }
 
     /// Handles the end of a request that was not delivered. `len` is the length of its body.
@@ -200,6 +193,42 @@ impl InboxQueue {
     }
 }
 
+/// Backpressure.
+impl InboxQueue {
+    pub(crate) fn pauses(&self, sender: MemberId) -> bool {
+        self.full.as_ref().is_some_and(|full| full.pauses(sender))
+    }
+
+    /// Returns the senders that it pauses unless it is stalled.
+    pub(crate) fn senders(&self) -> Vec<MemberId> {
+        self.full.iter().flat_map(Full::senders).collect()
+    }
+
+    /// Records that the program reads. Returns the senders whose pause may have begun or ended.
+    #[inline]
+    pub(crate) fn on_read(&mut self, now: Instant) -> Vec<MemberId> {
+        let Some(full) = &mut self.full else { return Vec::new() };
+        let (was_stalled, opens) = (full.on_read(now), self.messages.is_half_free());
+        let senders = if was_stalled || opens { self.senders() } else { Vec::new() };
+        self.full.take_if(|_| opens);
+        senders
+    }
+
+    /// Returns the time at which it is stalled unless the program reads.
+    pub(crate) fn stalls_at(&self) -> Option<Instant> {
+        self.full.as_ref().filter(|_| self.options.when_full != WhenFull::Wait)?.stalls_at()
+    }
+
+    /// Returns whether it has become stalled. A service is not while a handler runs: it could not take more.
+    pub(crate) fn check_stall(&mut self, now: Instant) -> bool {
+        let is_due = self.stalls_at().is_some_and(|at| at <= now);
+        let Some(full) = self.full.as_mut().filter(|_| is_due) else { return false };
+        full.on_read(now);
+        full.is_stalled = self.active.is_empty();
+        full.is_stalled
+    }
+}
+
 /// Slots: each active request takes one.
 impl InboxQueue {
     /// Returns the number of requests of one member that can be active at a time.
@@ -217,12 +246,12 @@ impl InboxQueue {
 
     /// Returns the number of messages that wait for a slot.
     pub(crate) fn count_jobs(&self) -> usize {
-        self.messages.count_jobs()
+        if self.runs_messages() { self.messages.count() } else { 0 }
     }
 
     /// Returns the number of messages that wait for a slot, for each sender.
     pub(crate) fn jobs_by_sender(&self) -> BTreeMap<MemberId, u64> {
-        self.messages.jobs_by_sender()
+        if self.runs_messages() { self.messages.count_by_sender() } else { BTreeMap::new() }
     }
 
     pub(super) fn count_active(&self) -> usize {
@@ -268,11 +297,6 @@ impl InboxQueue {
         self.options.jobs != Jobs::None
     }
 
-    /// Returns whether the next message is delivered as a request; `None` without a message.
-    pub(crate) fn is_job_next(&self) -> Option<bool> {
-        self.messages.first().map(|message| self.options.is_job(message))
-    }
-
     /// Sets the number of slots that no queued request may take. Returns whether to wake the program.
     pub(crate) fn keep_slots(&mut self, kept: usize) -> bool {
         let frees = kept < core::mem::replace(&mut self.kept, kept);
@@ -298,11 +322,11 @@ impl InboxQueue {
 /// Output.
 impl InboxQueue {
     pub(crate) fn next(&mut self, now: Instant, requests: &mut Requests) -> Option<Delivery> {
-        if let Some(missed) = self.messages.next_loss() {
-            return Some(missed);
+        if let Some((Source { from, .. }, Loss { count, topic, name, .. })) = self.messages.next_loss() {
+            let topic_name = name.or_else(|| self.name_of(topic.raw()));
+            return Some(Delivery::Lost(message::Loss::Missed { from, topic, topic_name, count }));
         }
-        // Other messages take no slot, and would fill the inbox while the handlers run.
-        if self.runs_messages() && !self.can_start() && self.is_job_next() != Some(false) {
+        if self.runs_messages() && !self.can_start() {
             self.is_awaited = true;
             return None;
         }
@@ -346,13 +370,13 @@ impl InboxQueue {
     /// Returns the next message with its run, if they are at most `max`, and have the topic and schema of `last`, which
     /// the program can decode.
     pub(crate) fn next_run(&mut self, last: &Message, max: usize) -> Option<(Delivery, Run)> {
-        let Incoming { source, schema, run, .. } = self.messages.first()?;
+        let Incoming { subject: Subject { topic, schema, .. }, run, .. } = self.messages.first()?;
         let has_same_schema = match (schema, &last.schema) {
             (Some(schema), Some(last)) => schema.is_same(last),
             (schema, last) => schema.is_none() && last.is_none(),
         };
         // Requests may have arrived before it.
-        if source.topic != last.topic.raw() || !has_same_schema || run.len() >= max || self.has_work() {
+        if *topic != last.topic || !has_same_schema || run.len() >= max || self.has_work() {
             return None;
         }
         if self.messages.has_loss_first() {
@@ -367,12 +391,10 @@ impl InboxQueue {
     }
 
     fn next_message(&mut self, with_run: bool) -> Option<(Delivery, Run)> {
-        let Incoming { source, is_proven, parents, schema, stamp, body, run, .. } =
+        let Incoming { from, subject: Subject { topic, name, schema }, is_proven, stamp, body, run } =
             self.messages.next_message(with_run)?;
         self.handled += 1 + run.len() as u64;
-        let topic = TopicId::received(source.topic, decode_topics(&parents));
-        let topic_name = names::find(source.topic, &parents);
-        let from = source.from;
+        let topic_name = name.or_else(|| self.name_of(topic.raw()));
         let message = Message { from, is_proven, topic, topic_name, body, schema, stamp, request: None };
         Some((Delivery::Message(message), run))
     }
@@ -380,20 +402,5 @@ impl InboxQueue {
     /// Returns the maximum number of messages that are taken at once.
     pub(crate) fn batch(&self) -> usize {
         self.options.batch()
-    }
-}
-
-#[cfg(test)]
-impl InboxQueue {
-    pub(crate) fn is_at_rest(&self) -> bool {
-        self.messages.is_at_rest()
-    }
-}
-
-/// Only the messages, because the model that hashes this text has no requests.
-#[cfg(test)]
-impl core::fmt::Debug for InboxQueue {
-    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
-        self.messages.fmt(f)
     }
 }

@@ -4,65 +4,42 @@
 
 use core::ops::{Index, IndexMut};
 
-use crate::header::{Header, LOCK_TOPIC, Payload};
+use crate::header::Header;
+use crate::payload::Payload;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[cfg_attr(test, derive(Hash))]
 pub(crate) enum Budget {
-    /// Messages, broadcasts, requests and whole responses.
+    /// Broadcasts, key-values, requests and whole responses.
     Messages,
     /// Parts of responses. Their handlers refill the queue as soon as it has room, so nothing else would fit beside them.
     Parts,
     /// Messages that keep calls, subscriptions and locks working, and whose senders cannot wait. Beyond this budget, they
     /// count as [`Messages`](Self::Messages).
     Protocol,
+    /// Messages without a response, and their gaps. Its limit applies to each [stream](crate::subscriptions::Stream).
+    Streams,
 }
 
 impl Budget {
     pub(crate) fn of(payload: &Payload) -> Self {
-        let Some(header) = payload.inner_header() else { return Self::Messages };
-        match header {
-            Header::Tell { topic, .. } if topic == LOCK_TOPIC.raw() => Self::Protocol,
-            Header::Tell { .. }
-            | Header::Ask { .. }
+        match payload.header {
+            Header::Tell { .. } | Header::Gap { .. } => Self::Streams,
+            Header::Ask(_)
             | Header::Response { last: true, .. }
             | Header::Broadcast(_)
-            | Header::Forward { .. } => Self::Messages,
-            // They belong to the messages or broadcasts beside them, and are repeated until they fit. There can be one for each
-            // of 65 536 topics.
-            Header::FirstSeqNo { .. }
-            | Header::LastSeqNo { .. }
-            | Header::LastUnicastSeqNo { .. }
+            | Header::StoreUpdate
+            // It belongs to the broadcasts behind it.
             | Header::Frontier { .. } => Self::Messages,
             Header::Part { .. } | Header::Response { last: false, .. } => Self::Parts,
-            Header::Error { .. }
-            | Header::Ack { .. }
-            | Header::Cancel { .. }
-            | Header::Read { .. }
-            | Header::Fetch { .. }
-            | Header::Credit { .. }
-            | Header::End { .. }
-            | Header::Trace { .. }
-            | Header::WantSchema { .. }
-            | Header::Schema { .. }
-            | Header::SchemaMismatch { .. }
-            | Header::Offers { .. }
-            | Header::Restarts
-            | Header::Farewell
-            | Header::Returned { .. }
-            | Header::Slots { .. }
-            | Header::Decline { .. }
-            | Header::WantGroups
-            | Header::GivenUp { .. }
-            | Header::WantLink { .. }
-            | Header::Groups => Self::Protocol,
+            _ => Self::Protocol,
         }
     }
 
     /// Returns the maximum number of bytes on one lane, besides the backlog of one other topic.
     pub(super) fn lane_max(self) -> usize {
         match self {
-            Self::Messages | Self::Parts => 4 << 20,
+            Self::Messages | Self::Parts | Self::Streams => 4 << 20,
             // Over 16 000 credits or cancellations.
             Self::Protocol => 1 << 20,
         }
@@ -77,19 +54,19 @@ impl Budget {
 /// A number of bytes for each budget.
 #[derive(Clone, Copy, Default)]
 #[cfg_attr(test, derive(Hash))]
-pub(super) struct Usage([usize; 3]);
+pub(super) struct Usage([usize; 4]);
 
 impl Usage {
     pub(super) fn total(self) -> usize {
-        self.0[0] + self.0[1] + self.0[2]
+        self.0.iter().sum()
     }
 
     pub(super) fn plus(self, other: Self) -> Self {
-        Self([self.0[0] + other.0[0], self.0[1] + other.0[1], self.0[2] + other.0[2]])
+        Self(core::array::from_fn(|at| self.0[at] + other.0[at]))
     }
 
     pub(super) fn minus(self, other: Self) -> Self {
-        Self([self.0[0] - other.0[0], self.0[1] - other.0[1], self.0[2] - other.0[2]])
+        Self(core::array::from_fn(|at| self.0[at] - other.0[at]))
     }
 }
 

@@ -12,8 +12,6 @@ use super::transport::Transport;
 use super::{Deadline, LinkContext, LinkEvent, Links, Timer};
 use crate::stats::count;
 
-/// A link that was idle for this time can be closed in favour of another one.
-const EVICTABLE_AFTER: Duration = Duration::from_secs(1);
 /// Time for the peer's FIN. The system would keep the connection for a quarter of an hour.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Time after which a stalled link is given up although none replaces it, so that its calls fail.
@@ -40,25 +38,12 @@ impl<T: Transport> Links<T> {
         }
     }
 
-    fn is_busy(&self, stream: StreamId, link: &Link<T::Wire>) -> bool {
+    pub(super) fn is_busy(&self, stream: StreamId, link: &Link<T::Wire>) -> bool {
         self.lanes.carrier(link.key()) == Some(stream) && self.has_work(link.key())
     }
 
-    /// Returns whether so many more streams are allowed. If necessary, closes the links that were idle for longest.
-    pub(super) fn make_room(&mut self, cx: &mut LinkContext<'_, T>, streams: usize) -> bool {
-        let counted = self.links.values().filter(|link| link.state.is_counted()).count();
-        for _ in cx.config.max_links..counted + self.tunnels.count_streams() + streams {
-            let evictable = self.links.iter().filter(|&(&stream, link)| {
-                link.state.is_open() && link.unused(cx.now) >= EVICTABLE_AFTER && !self.is_busy(stream, link)
-            });
-            let Some((&stream, _)) = evictable.min_by_key(|(_, link)| link.used) else { return false };
-            self.finish(cx, stream, false);
-        }
-        true
-    }
-
     /// Sends FIN on an open link at the next poll, and ignores further frames.
-    fn finish(&mut self, cx: &mut LinkContext<'_, T>, stream: StreamId, has_peer_finished: bool) {
+    pub(super) fn finish(&mut self, cx: &mut LinkContext<'_, T>, stream: StreamId, has_peer_finished: bool) {
         if self.links.get(&stream).is_some_and(|link| link.write == WriteState::Writing) {
             return self.abort(cx, stream);
         }

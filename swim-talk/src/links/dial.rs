@@ -10,6 +10,9 @@
 //!
 //! A member that takes a connection and closes it is *busy*. Relays would only add to its load, so its diallers back off instead, and
 //! try relays only after 10 s: a middlebox can look the same.
+//!
+//! A handshake that stops can mean a busy member or a path that has just failed. A second dial tells them apart: if that is not even
+//! connected, the first one is given up.
 
 use core::time::Duration;
 
@@ -43,7 +46,7 @@ pub(super) struct Search {
     rounds: u32,
     /// Number of direct dials in a row that the member has taken and closed.
     refusals: u32,
-    /// Time of the last of them, or of the last round in which this member had no room for a link.
+    /// Time of the last of them.
     reached: Instant,
     /// No direct dial starts before this time.
     paused_until: Instant,
@@ -76,11 +79,6 @@ impl Search {
 
     pub(super) fn age(&self, now: Instant) -> Duration {
         now.since(self.since)
-    }
-
-    /// Records that the path is not at fault, because this member has no room for a link.
-    pub(super) fn on_no_room(&mut self, now: Instant) {
-        self.reached = now;
     }
 
     /// Records a direct dial that has found no connection.

@@ -12,9 +12,10 @@ use swim_core::{Instant, MemberId};
 
 use super::Links;
 use super::flow::Queued;
-use super::lanes::{Lane, LaneKey};
+use super::lanes::LaneKey;
 use super::transport::Transport;
-use crate::header::Cargo;
+use crate::loss_cause::LossCause;
+use crate::payload::Cargo;
 
 /// Position of a message among all that this member has queued.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -36,7 +37,6 @@ pub(crate) struct Tally {
     pub(crate) tracked: u64,
     pub(crate) transient: u64,
     pub(crate) messages: u64,
-    pub(crate) foreign: u64,
 }
 
 impl Tally {
@@ -47,18 +47,15 @@ impl Tally {
             Cargo::Tracked => Self { tracked: count, ..none },
             Cargo::Transient => Self { transient: count, ..none },
             Cargo::Message => Self { messages: count, ..none },
-            Cargo::Foreign => Self { foreign: count, ..none },
         }
     }
 
     pub(crate) fn total(self) -> u64 {
-        self.tracked + self.transient + self.messages + self.foreign
+        self.tracked + self.transient + self.messages
     }
 
     pub(super) fn add(&mut self, queued: &Queued) {
-        if queued.cargo() != Cargo::Control {
-            self.merge(Self::of(queued.cargo(), queued.count_and_len().0));
-        }
+        self.merge(Self::of(queued.payload.cargo, queued.payload.count as u64));
     }
 
     pub(super) fn without_transient(self) -> Self {
@@ -69,7 +66,6 @@ impl Tally {
         self.tracked += other.tracked;
         self.transient += other.transient;
         self.messages += other.messages;
-        self.foreign += other.foreign;
     }
 }
 
@@ -81,7 +77,8 @@ impl<T: Transport> Links<T> {
 
     /// Returns the messages in flight on a lane that a flush waits for, and that were queued by `last`.
     fn in_flight(&self, key: LaneKey, last: Ticket) -> impl Iterator<Item = &Queued> {
-        self.messages(key).filter(move |queued| queued.ticket <= last && queued.cargo() != Cargo::Control)
+        self.messages(key)
+            .filter(move |queued| queued.ticket <= last && queued.payload.cargo != Cargo::Control)
     }
 
     fn has_in_flight(&self, key: LaneKey, last: Ticket) -> bool {
@@ -91,18 +88,6 @@ impl<T: Transport> Links<T> {
     /// Returns the members with a message in flight that was queued by `last`, some of them more than once.
     pub(crate) fn awaited(&self, last: Ticket) -> impl Iterator<Item = MemberId> {
         self.live_lanes().filter(move |&key| self.has_in_flight(key, last)).map(|(member, _)| member)
-    }
-
-    /// Returns whether a message on [`Lane::Bulk`] that was queued by `last` is in flight.
-    pub(crate) fn is_sending(&self, last: Ticket) -> bool {
-        self.live_lanes().any(|key| key.1 == Lane::Bulk && self.has_in_flight(key, last))
-    }
-
-    /// Returns the time of the last input from a member, while a message on [`Lane::Bulk`] that was queued by `last` is
-    /// on its way there.
-    pub(crate) fn last_progress_of(&self, member: MemberId, last: Ticket) -> Option<Instant> {
-        let link = self.links.get(&self.lanes.carrier((member, Lane::Bulk))?)?;
-        self.has_in_flight(link.key(), last).then(|| link.pulse.last_input())
     }
 
     /// Counts the messages in flight that were queued by `last`, for each member.
@@ -137,9 +122,9 @@ impl<T: Transport> Links<T> {
         self.is_flushing = false;
     }
 
-    pub(crate) fn lose(&mut self, member: MemberId, lost: Tally) {
-        if lost.transient + lost.messages + lost.foreign > 0 {
-            self.lost.entry(member).or_default().merge(lost);
+    pub(crate) fn lose(&mut self, member: MemberId, lost: Tally, cause: LossCause) {
+        if lost.transient + lost.messages > 0 {
+            self.lost.entry((member, cause)).or_default().merge(lost);
         }
     }
 }

@@ -7,19 +7,19 @@ use swim_core::{Instant, MemberId, StreamId};
 
 use super::budget::{Budget, Usage};
 use super::dial::Search;
-use super::flow::{Content, Queued};
+use super::flow::{Flow, Queued};
 use super::in_flight::Ticket;
 use super::packet::Packet;
 use super::queue::Queue;
-use crate::groups::Groups;
-use crate::header::Payload;
-use crate::message::Run;
-use crate::topic::TopicKey;
+use super::schemas::SessionSchemas;
+use crate::payload::Payload;
+use crate::subscriptions::Stream;
+use crate::topic::{TopicId, TopicKey};
 
 /// Number of bytes of each budget that a lane accepts whatever all lanes together hold, so that slow members do not cut off
 /// the others. The longest broadcast fits.
 const LANE_BYTES_MIN: usize = 128 << 10;
-/// Maximum number of bytes of long messages of a budget on one lane, unless there is only one. They do not count for the other
+/// Maximum number of bytes of long messages of a budget on one lane, or in one stream, unless there is only one. They do not count for the other
 /// limits, so that they neither wait for short messages nor displace them.
 const LONG_BYTES_MAX: usize = 128 << 20;
 /// Length above which a message is long, with [`long_messages`](crate::TalkConfig::long_messages).
@@ -62,8 +62,6 @@ pub(crate) struct Lanes {
     all: BTreeMap<LaneKey, LaneState>,
     /// Bytes queued on all lanes together.
     pub(super) queued: Usage,
-    /// Bytes allowed beyond [`Budget::total_max`], for copies of one message, which share their memory.
-    pub(crate) extra_total: usize,
     /// Copy of [`TalkConfig::long_messages`](crate::TalkConfig::long_messages).
     pub(crate) has_long_messages: bool,
     /// Ticket of the last message that was queued.
@@ -72,7 +70,7 @@ pub(crate) struct Lanes {
     last_id: u32,
 }
 
-budgets!(Lanes { returns: [all, queued, extra_total], stays: [has_long_messages, last_ticket, last_id] });
+budgets!(Lanes { returns: [all, queued], stays: [has_long_messages, last_ticket, last_id] });
 
 #[derive(Default)]
 #[cfg_attr(test, derive(Clone, Hash))]
@@ -85,6 +83,10 @@ pub(super) struct LaneState {
     pub(super) search: Option<Search>,
     /// Applies while it has nothing to send.
     pub(super) need: Need,
+    /// Time since which it waits for its [turn](super::turns).
+    pub(super) in_line_since: Option<Instant>,
+    /// Time since which senders have waited for room, without a byte from the member.
+    pub(super) silent_since: Option<Instant>,
 }
 
 impl LaneState {
@@ -92,15 +94,12 @@ impl LaneState {
     pub(super) fn is_empty(&self) -> bool {
         self.queue.is_empty()
     }
+}
 
-    fn has_room_for_long(&self, budget: Budget, size: usize) -> bool {
-        let long = |queued: &Queued| match &queued.content {
-            Content::Long(payload) if queued.budget == budget => payload.size(),
-            _ => 0,
-        };
-        let queued: usize = self.queue.messages().map(long).sum();
-        queued == 0 || queued.saturating_add(size) <= LONG_BYTES_MAX
-    }
+/// Returns whether another long message of this size, in bytes, fits beside these.
+fn has_room_for_long<'a>(messages: impl Iterator<Item = &'a Queued>, size: usize) -> bool {
+    let queued: usize = messages.filter(|it| it.is_long).map(|it| it.payload.size()).sum();
+    queued == 0 || queued.saturating_add(size) <= LONG_BYTES_MAX
 }
 
 /// Limits.
@@ -115,18 +114,29 @@ impl Lanes {
         self.fits(self.get(key), Budget::Messages, topic, size)
     }
 
-    /// Returns how many more bytes of [`Budget::Messages`] fit a lane, if as many are queued on `lanes` lanes; `None` if it has
-    /// no link.
-    pub(crate) fn room_on_link(&self, key: LaneKey, topic: TopicKey, lanes: usize) -> Option<usize> {
-        let budget = Budget::Messages;
-        let lane = self.get(key).filter(|lane| lane.carrier.is_some())?;
-        let room = budget.lane_max().saturating_sub(lane.queue.bytes_for(budget, topic));
-        Some(room.min(self.room(budget) / lanes))
+    /// Returns whether a stream takes a message of this size, in bytes. `window` is that of its receiver.
+    pub(super) fn has_room_in_stream(
+        &self,
+        to: MemberId,
+        stream: Stream,
+        size: usize,
+        window: usize,
+    ) -> bool {
+        let budget = Budget::Streams;
+        let flow = self.get((to, Lane::Bulk)).and_then(|lane| lane.queue.stream(stream));
+        if self.is_long(size) {
+            return has_room_for_long(flow.into_iter().flat_map(Flow::messages), size);
+        }
+        // Whatever the queues to other members hold: those may be dead.
+        let Some(flow) = flow.filter(|flow| !flow.messages().is_empty()) else { return true };
+        // As many bytes as one message has can pile up behind it, although the link is fast enough for them.
+        let backlog = flow.usage()[budget].saturating_sub(flow.longest());
+        backlog + size <= LANE_BYTES_MIN || self.room(budget) > 0 && backlog < budget.lane_max().min(window)
     }
 
     /// Returns the number of bytes of a budget that all lanes together have left.
     fn room(&self, budget: Budget) -> usize {
-        (budget.total_max() + self.extra_total).saturating_sub(self.queued[budget])
+        budget.total_max().saturating_sub(self.queued[budget])
     }
 
     /// Returns the budget that has room for a message on a lane.
@@ -146,7 +156,8 @@ impl Lanes {
     #[inline]
     fn fits(&self, lane: Option<&LaneState>, budget: Budget, topic: TopicKey, size: usize) -> bool {
         if self.is_long(size) {
-            return lane.is_none_or(|lane| lane.has_room_for_long(budget, size));
+            let messages = lane.into_iter().flat_map(|lane| lane.queue.messages());
+            return has_room_for_long(messages.filter(|it| it.budget == budget), size);
         }
         let room = self.room(budget);
         if size > room {
@@ -155,68 +166,54 @@ impl Lanes {
         let Some(LaneState { queue, .. }) = lane else { return true };
         let queued = queue.bytes_for(budget, topic);
         // An empty queue accepts a message of any length.
-        if queued == 0 || queued + size <= budget.lane_max() {
-            return true;
-        }
-        if queue.has_reserve(budget, topic, size) {
-            return true;
-        }
-        // Only from the first half of the total, so that a slow reader leaves room for the others.
-        budget == Budget::Messages
-            && room >= budget.total_max() / 2 + size
-            && queued + size <= budget.lane_max() + queue.held_up_by(topic)
+        queued == 0 || queued + size <= budget.lane_max() || queue.has_reserve(budget, topic, size)
     }
 }
 
 /// Queues.
 impl Lanes {
-    /// Queues a message, and returns its lane, which may need a link. Returns `None` if the queue is full.
-    pub(super) fn push(&mut self, now: Instant, key: LaneKey, payload: Payload) -> Option<&mut LaneState> {
+    /// Queues something other than a message without a response. Returns `false` if the queue is full.
+    pub(super) fn push(&mut self, key: LaneKey, payload: Payload) -> bool {
         // Before the lane is added: nothing would remove one without a message or a dial.
-        let budget = self.budget_for(key, &payload)?;
-        let is_long = self.is_long(payload.size());
-        let lane = self.all.entry(key).or_default();
-        let content = if is_long { Content::Long(payload) } else { Content::One(payload) };
-        let queued = Queued { content, ticket: self.last_ticket.next(), budget };
-        self.queued[budget] += queued.size();
-        lane.queue.expire_groups(now);
-        lane.queue.push(queued);
-        Some(lane)
+        let Some(budget) = self.budget_for(key, &payload) else { return false };
+        let queued = self.count(payload, budget);
+        self.get_or_insert(key).queue.push(queued);
+        true
     }
 
-    /// Queues encoded messages, and returns the link of their lane.
-    pub(super) fn push_run(&mut self, key: LaneKey, topic: TopicKey, run: Run) -> Option<StreamId> {
-        let Some(lane) = self.all.get_mut(&key) else {
-            violated!("a burst ends before its lanes change");
-            return None;
+    /// Queues messages without a response, or their gap, whether or not the stream has room.
+    pub(super) fn push_to_stream(&mut self, to: MemberId, stream: Stream, payload: Payload) {
+        let queued = self.count(payload, Budget::Streams);
+        self.get_or_insert((to, Lane::Bulk)).queue.stream_mut(stream).push_back(queued);
+    }
+
+    /// Queues the gap of messages that were sent before all queued ones.
+    pub(super) fn push_ahead(&mut self, to: MemberId, stream: Stream, gap: Payload) {
+        let queued = Queued { ticket: Ticket::default(), ..self.count(gap, Budget::Streams) };
+        self.get_or_insert((to, Lane::Bulk)).queue.stream_mut(stream).push_ahead(queued);
+    }
+
+    /// Counts a message that is about to be queued, and gives it its ticket.
+    fn count(&mut self, payload: Payload, budget: Budget) -> Queued {
+        let queued = Queued {
+            is_long: self.is_long(payload.size()),
+            payload,
+            ticket: self.last_ticket.next(),
+            budget,
         };
-        let budget = Budget::Messages;
-        let run = Queued { content: Content::Run(topic, run), ticket: self.last_ticket.next(), budget };
-        self.queued[budget] += run.size();
-        lane.queue.push(run);
-        lane.carrier
+        self.queued[budget] += queued.size();
+        queued
     }
 
-    pub(super) fn on_groups(&mut self, key: LaneKey, groups: Groups) {
-        self.update(key, |queue| queue.on_groups(groups));
-    }
-
-    /// Queues a message before the others of its topic. Does nothing if no others are queued.
-    pub(crate) fn push_front(&mut self, key: LaneKey, payload: Payload) {
-        if self.get(key).is_some_and(|lane| !lane.is_empty()) {
-            self.update(key, |queue| queue.push_front(payload));
-        }
-    }
-
-    /// Queues a short message that those in a lane depend on, before them and whether or not it has room.
-    pub(crate) fn push_ahead(&mut self, key: LaneKey, payload: Payload) {
-        self.update(key, |queue| queue.push_ahead(payload));
+    /// See [`Queue::sort`]. It must precede each message to a stream.
+    pub(super) fn sort(&mut self, to: MemberId, version: u64, stream_of: impl Fn(&TopicId) -> Stream) {
+        self.get_or_insert((to, Lane::Bulk)).queue.sort(version, stream_of);
     }
 
     /// Moves as many records into a packet as fit.
-    pub(super) fn fill(&mut self, key: LaneKey, packet: &mut Packet) {
+    pub(super) fn fill(&mut self, key: LaneKey, schemas: &mut SessionSchemas, packet: &mut Packet) {
         let mut last_id = self.last_id;
-        self.update(key, |queue| queue.fill(&mut last_id, packet));
+        self.update(key, |queue| queue.fill(&mut last_id, schemas, packet));
         self.last_id = last_id;
     }
 
@@ -279,31 +276,5 @@ impl Lanes {
 
     pub(super) fn iter(&self) -> impl Iterator<Item = (LaneKey, &LaneState)> {
         self.all.iter().map(|(&key, lane)| (key, lane))
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use alloc::vec;
-
-    use swim_core::Epoch;
-
-    use super::*;
-    use crate::TopicId;
-    use crate::header::{Header, Ids, SeqNo};
-
-    const TOPIC: TopicId = TopicId::new("test/lanes", "raw");
-
-    #[test]
-    fn a_forwarder_queues_no_more_long_messages_than_their_limit() {
-        let member = MemberId::from_bytes([1; 8]);
-        let number = SeqNo::new(Epoch::new(1).unwrap(), 1);
-        let header = Header::Tell { topic: TOPIC.raw(), number, ids: Ids::default() };
-        let message = Payload::new(header, vec![0; 16_000_000].into());
-        let payload = Payload::forward(member, 1, &[member], message.encode()).into_foreign();
-        let mut lanes = Lanes { has_long_messages: true, ..Lanes::default() };
-        let queued =
-            (0..20).filter(|_| lanes.push(Instant::ZERO, (member, Lane::Bulk), payload.clone()).is_some());
-        assert_eq!(queued.count(), LONG_BYTES_MAX / 16_000_000);
     }
 }

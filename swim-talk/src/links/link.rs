@@ -50,8 +50,10 @@ pub(super) struct Link<W> {
     pub(super) opened: Instant,
     /// Time of the last step of the handshake, and later of the last packet in either direction.
     pub(super) used: Instant,
-    /// Time of the last input, other than an ack.
-    pub(super) received: Option<Instant>,
+    /// Set once a packet has arrived or was confirmed.
+    pub(super) has_carried: bool,
+    /// Cleared while it has to write the [flow control](super::flow_control) before its next ack.
+    pub(super) has_current_flow: bool,
     pub(super) pulse: Pulse,
     pub(super) acks: Acks,
 }
@@ -128,7 +130,8 @@ impl<W> Link<W> {
             addr: None,
             opened: now,
             used: now,
-            received: None,
+            has_carried: false,
+            has_current_flow: lane == Lane::Quick,
             pulse: Pulse::default(),
             acks: Acks::default(),
         }
@@ -192,6 +195,11 @@ impl Pulse {
     pub(super) fn stalls_at(&self, has_unacked: bool, round_trip: Duration) -> Option<Instant> {
         (self.awaits_input || has_unacked)
             .then(|| self.progress + STALLED_AFTER + self.grace.max(4 * round_trip))
+    }
+
+    /// Returns whether nothing has arrived for this time, and nothing is expected.
+    pub(super) fn is_quiet(&self, now: Instant, time: Duration) -> bool {
+        !self.awaits_input && now.since(self.last_input) >= time
     }
 
     pub(super) fn progress(&self) -> Instant {
@@ -267,6 +275,10 @@ impl Acks {
 
     pub(super) fn raise(&mut self, owed: Owed) {
         self.owed = self.owed.max(owed);
+    }
+
+    pub(super) fn is_owed(&self) -> bool {
+        self.owed != Owed::Nothing
     }
 
     /// Returns whether an ack does not wait for a frame with a packet.

@@ -2,9 +2,9 @@
 //!
 //! | layer | owns | modules |
 //! |---|---|---|
-//! | lanes | queues, turns and their limits | [`lanes`], [`queue`], [`flow`], [`budget`] |
-//! | session | packet numbers, acks, and the packets to resend | [`session`], [`packet`], [`reassembly`], [`peers`] |
-//! | links | dials, the handshake, stalls, eviction and tunnels | [`link`], [`dial`], [`opening`], [`closing`], [`tunnels`] |
+//! | lanes | queues, their limits, and backpressure | [`lanes`], [`queue`], [`flow`], [`budget`], [`flow_control`] |
+//! | session | packet numbers, acks, and the packets to resend | [`session`], [`packet`], [`reassembly`], [`schemas`], [`peers`], [`first_flight`], [`farewell`] |
+//! | links | dials, the handshake, stalls, turns and tunnels | [`link`], [`dial`], [`opening`], [`closing`], [`turns`], [`tunnels`] |
 //!
 //! Two members have two lanes: `Quick` for calls and control messages, `Bulk` for everything that may be long, so that a short call
 //! does not wait behind a long message. A lane has a link as soon as something is queued. One link of a lane is its *carrier*, which
@@ -29,7 +29,10 @@
 mod budget;
 mod closing;
 mod dial;
+mod farewell;
+mod first_flight;
 mod flow;
+mod flow_control;
 mod in_flight;
 mod lanes;
 mod link;
@@ -39,10 +42,12 @@ mod peers;
 mod queue;
 mod reassembly;
 mod receive;
+mod schemas;
 mod send;
 mod session;
 mod transport;
 mod tunnels;
+mod turns;
 
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::vec::Vec;
@@ -50,11 +55,14 @@ use alloc::vec::Vec;
 use swim_core::{Addr, Epoch, Instant, MemberId, Node, StreamId, StreamInput};
 
 pub(crate) use self::budget::Budget;
+pub(crate) use self::farewell::{GAPS_MAX, UNSENT};
 use self::flow::Queued;
+use self::flow_control::Pauses;
+pub(crate) use self::flow_control::Room;
 pub(crate) use self::in_flight::{Tally, Ticket};
 pub(crate) use self::lanes::{Lane, Need};
 use self::lanes::{LaneKey, Lanes};
-use self::link::{Link, LinkState, WriteState};
+use self::link::{Link, WriteState};
 use self::peers::Peers;
 use self::receive::Buffers;
 use self::send::Command;
@@ -62,7 +70,8 @@ use self::transport::{Transport, Wire};
 use self::tunnels::Tunnels;
 use crate::config::TalkConfig;
 use crate::deadline::earliest;
-use crate::header::{Payload, Received};
+use crate::loss_cause::LossCause;
+use crate::payload::{Payload, Received};
 use crate::stats::TalkStats;
 
 /// Maximum length of a message on [`Lane::Quick`], in bytes: one frame, so no call waits for longer than that takes.
@@ -74,6 +83,11 @@ pub(crate) struct Links<T: Transport = Node> {
     pub(crate) lanes: Lanes,
     peers: Peers,
     tunnels: Tunnels,
+    pauses: Pauses,
+    /// Lanes that wait for their turn. Some may no longer need it.
+    line: VecDeque<LaneKey>,
+    /// The registers with this member's topics, each with its version. A packet begins with those that its lane has not sent.
+    pub(crate) topics: Vec<(u64, Payload)>,
     /// Messages received on all links, and those from this member to itself.
     pub(crate) received: VecDeque<Received>,
     buffers: Buffers,
@@ -85,7 +99,7 @@ pub(crate) struct Links<T: Transport = Node> {
     /// Address of this member when the links were last checked.
     addr: Option<Addr>,
     /// Messages that may not have arrived, by their receiver, until a flush learns of them.
-    pub(crate) lost: BTreeMap<MemberId, Tally>,
+    pub(crate) lost: BTreeMap<(MemberId, LossCause), Tally>,
     /// Set while a flush waits.
     is_flushing: bool,
 }
@@ -96,6 +110,8 @@ budgets!(Links {
         lanes,
         peers,
         tunnels,
+        pauses,
+        line,
         received,
         writable,
         commands,
@@ -104,11 +120,10 @@ budgets!(Links {
         lost,
         is_flushing
     ],
-    stays: [buffers, addr]
+    stays: [topics, buffers, addr]
 });
 
 /// What the other parts must learn of a session.
-#[derive(Debug)]
 pub(crate) enum LinkEvent {
     /// A request, or a message for a forwarder, was removed from its queue, because another member may take it sooner.
     Unsent(MemberId, Payload),
@@ -126,6 +141,12 @@ pub(crate) enum LinkEvent {
     Returned(MemberId, Tally),
     /// The session with the process in this epoch has ended. No response follows to the requests that were sent.
     Ended(MemberId, Option<Epoch>),
+    /// These messages and gaps for the process in this epoch have ended with its session.
+    Dropped(MemberId, Epoch, Vec<Payload>),
+    /// A topic is no longer paused.
+    Resumed,
+    /// Links have begun to take turns.
+    Crowded,
 }
 
 /// Parts of the [`Context`](crate::context::Context) that links use.
@@ -146,6 +167,8 @@ enum Deadline {
     Unlisted(MemberId),
     /// The end of the session with a member that is gone.
     Forget(MemberId),
+    /// The lanes in line look for room.
+    Line,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -186,14 +209,21 @@ impl<T: Transport> Links<T> {
         self.carriers(member).map(|link| link.wire.epoch()).max()
     }
 
-    /// Returns the last time at which bytes of a message have arrived on a lane that matches.
-    pub(crate) fn last_received(&self, matches: impl Fn(LaneKey) -> bool) -> Option<Instant> {
-        self.links.values().filter(|link| matches(link.key())).filter_map(|link| link.received).max()
+    /// Returns whether a member has a session in use, and is not gone.
+    pub(crate) fn has_session(&self, member: MemberId) -> bool {
+        self.peers.get(member).is_some_and(|peer| peer.gone.is_none())
     }
 
-    /// Returns the messages of a lane that are queued, or written and not confirmed, except for those in bursts.
+    /// Returns the messages of a lane that are queued, or written and not confirmed.
     pub(crate) fn pending(&self, key: LaneKey) -> impl Iterator<Item = &Payload> {
-        self.messages(key).filter_map(Queued::payload)
+        self.messages(key).map(|queued| &queued.payload)
+    }
+
+    /// Returns whether such a message matches, on a lane to any member that is not gone.
+    pub(crate) fn has_pending(&self, lane: Lane, matches: impl Fn(&Payload) -> bool) -> bool {
+        self.lanes
+            .iter()
+            .any(|(key, _)| key.1 == lane && !self.peers.is_gone(key.0) && self.pending(key).any(&matches))
     }
 
     /// Returns the messages of a lane that have no ack, and then the queued ones.
@@ -239,10 +269,8 @@ impl<T: Transport> Links<T> {
             return self.tunnels.handle_stream(cx.now, stream, input);
         };
         match input {
-            StreamInput::Connected if link.state == LinkState::Dialing => {
-                (link.state, link.used) = (LinkState::Connected, cx.now);
-            }
-            StreamInput::Accepted { .. } | StreamInput::Connected => {}
+            StreamInput::Connected => self.on_connected(cx, stream),
+            StreamInput::Accepted { .. } => {}
             StreamInput::Data(bytes) => self.read(cx, stream, bytes),
             StreamInput::Written => {
                 link.write = WriteState::Idle;
@@ -278,6 +306,7 @@ impl<T: Transport> Links<T> {
                 Deadline::Round(key) => self.run_round(cx, key),
                 Deadline::Unlisted(member) => self.follow_state(cx, member, cx.node.listed(member)),
                 Deadline::Forget(member) => self.forget(cx, member),
+                Deadline::Line => self.on_line_deadline(cx),
             }
         }
     }
@@ -294,6 +323,9 @@ impl<T: Transport> Default for Links<T> {
             lanes: Lanes::default(),
             peers: Peers::default(),
             tunnels: Tunnels::default(),
+            pauses: Pauses::default(),
+            line: VecDeque::new(),
+            topics: Vec::new(),
             received: VecDeque::new(),
             buffers: Buffers::default(),
             writable: VecDeque::new(),

@@ -8,10 +8,12 @@ use swim_codec::{Greeting, LinkMessage, LinkMessages};
 use swim_core::{Addr, Instant, MemberId, State, StreamId};
 
 use super::dial::{DIAL_TIMEOUT, REDIAL_DELAY, Search};
+use super::flow_control::PeerFlow;
 use super::lanes::{Lane, LaneKey, Need};
 use super::link::{Link, LinkState, Pulse, Route};
+use super::peers::Peer;
 use super::send::Command;
-use super::session::{Meeting, Outbound};
+use super::session::Meeting;
 use super::transport::{Listed, Transport, Wire};
 use super::{Deadline, LinkContext, LinkEvent, Links, Timer};
 use crate::stats::count;
@@ -19,6 +21,10 @@ use crate::version::VERSION;
 
 /// Maximum time until a member that was reached accepts the link. It may have many others to accept first.
 const ACCEPT_TIMEOUT: Duration = Duration::from_secs(10);
+/// Time after which a handshake that has stopped is checked by a second dial, and the time for that to connect. Both get four round
+/// trips more.
+const CHECK_AFTER: Duration = Duration::from_millis(800);
+const CHECK_TIMEOUT: Duration = Duration::from_millis(400);
 /// Number of relays that a lane tries in one round.
 const RELAYS_AT_ONCE: usize = 3;
 /// Interval at which a lane with a tunnel tries a direct dial. A tunnel that outlasts its cause would fail with its relay.
@@ -26,20 +32,32 @@ const SHORTCUT_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The first frame of an end.
 enum Opening {
-    /// With the number of its ack.
-    Link(Lane, Greeting, u64),
+    Link(Lane, Hello),
     Tunnel(MemberId),
 }
 
+/// What an end says of its session.
+struct Hello {
+    greeting: Greeting,
+    /// The number of its ack.
+    next: u64,
+    flow: Option<PeerFlow>,
+}
+
 impl Opening {
-    /// Returns `None` for another version, or a malformed frame.
-    fn decode(mut messages: LinkMessages<'_>) -> Option<Self> {
+    /// Returns `None` for another version, or a malformed frame. Leaves a [first flight](super::first_flight) in `messages`.
+    fn decode(messages: &mut LinkMessages<'_>) -> Option<Self> {
         let LinkMessage::Open(open) = messages.next()?.ok()? else { return None };
         let lane = *Lane::ALL.get(usize::from(open.lane)).filter(|_| open.version == VERSION)?;
         match (messages.next()?.ok()?, messages.next()) {
             (LinkMessage::Tunnel(to), _) => Some(Self::Tunnel(to)),
             (LinkMessage::Greeting(greeting), Some(Ok(LinkMessage::Ack { next }))) => {
-                Some(Self::Link(lane, greeting, next))
+                let flow = match (lane == Lane::Bulk).then(|| messages.next()) {
+                    None => None,
+                    Some(Some(Ok(LinkMessage::FlowControl(flow)))) => Some(PeerFlow::decode(flow)),
+                    Some(_) => return None,
+                };
+                Some(Self::Link(lane, Hello { greeting, next, flow }))
             }
             _ => None,
         }
@@ -81,13 +99,14 @@ impl<T: Transport> Links<T> {
         let Some(lane) = self.lanes.get_mut(key) else { return };
         if need == Need::Nothing {
             let is_at_rest = lane.links.is_empty() && !has_work;
+            lane.in_line_since = None;
             // Its dials continue: over a long distance, each call may time out before the link opens.
             self.stop_search(key);
             if is_at_rest {
                 // Rule "nothing at rest".
                 self.lanes.remove(key);
             }
-        } else if lane.search.is_none() {
+        } else if lane.search.is_none() && lane.in_line_since.is_none() {
             lane.search = Some(Search::new(start, cx.node.random()));
             if start > cx.now {
                 self.deadlines.insert((start, Deadline::Round(key)));
@@ -97,10 +116,12 @@ impl<T: Transport> Links<T> {
         }
     }
 
-    /// Returns whether a lane has records to write, or packets without an ack.
+    /// Returns whether a lane has records to write, packets without an ack, or a pause whose end it must learn.
     pub(super) fn has_work(&self, key: LaneKey) -> bool {
         self.lanes.get(key).is_some_and(|lane| lane.queue.has_records())
-            || self.peers.outbound(key).is_some_and(Outbound::has_unacked)
+            || self.peers.get(key.0).is_some_and(|Peer { session, .. }| {
+                session.outbound(key.1).has_unacked() || key.1 == Lane::Bulk && session.flow.has_pause()
+            })
     }
 
     fn need(&self, cx: &LinkContext<'_, T>, key: LaneKey) -> Need {
@@ -131,18 +152,22 @@ impl<T: Transport> Links<T> {
             return self.review(cx, key);
         }
         let (member, now) = (key.0, cx.now);
-        let direct = self.links_of(key).find(|(_, link)| link.is_direct() && link.state.is_opening());
+        let round_trip = cx.node.round_trip(member).unwrap_or_default();
+        let direct = self.streams_of(key, |link| link.is_direct() && link.state.is_opening());
+        let answered = direct
+            .iter()
+            .filter_map(|stream| self.links.get(stream))
+            .find(|link| link.state != LinkState::Dialing);
         // The member's system has responded, so it may only be busy.
-        let is_answered = direct.is_some_and(|(_, link)| link.state != LinkState::Dialing);
-        let is_dialing = direct.is_some();
+        let is_answered = answered.is_some();
+        let needs_check = direct.len() == 1
+            && answered.is_some_and(|link| link.unused(now) >= CHECK_AFTER + 4 * round_trip);
         let Some(lane) = self.lanes.get_mut(key) else { return };
         let Some(search) = &mut lane.search else { return violated!("only a search has rounds") };
-        let round = search.round(now, cx.node.round_trip(member).unwrap_or_default(), || cx.node.random());
+        let round = search.round(now, round_trip, || cx.node.random());
         self.deadlines.insert((search.next(), Deadline::Round(key)));
         let (age, has_link) = (search.age(now), lane.carrier.is_some());
-        if need == Need::DirectLink {
-            lane.need = Need::Nothing;
-        }
+
         let listed = cx.node.listed(member).filter(|listed| listed.is_live());
 
         if !has_link && age >= ACCEPT_TIMEOUT && listed.is_some_and(|listed| !listed.talks) {
@@ -157,8 +182,16 @@ impl<T: Transport> Links<T> {
         }
         // A suspected member may be overloaded, and dials would add to that. No relay reaches it either.
         let is_alive = listed.is_some_and(|listed| listed.state == State::Alive);
-        if let Some(timeout) = round.dial_timeout.filter(|_| !is_dialing && (is_alive || !has_link)) {
-            self.dial(cx, key, Route::Direct, timeout);
+        match round.dial_timeout.filter(|_| is_alive || !has_link) {
+            Some(_) if direct.is_empty() && !has_link && !self.take_turn(cx, key) => {
+                return self.wait_in_line(now, key);
+            }
+            Some(timeout) if direct.is_empty() => self.dial(cx, key, Route::Direct, timeout),
+            Some(_) if needs_check => self.dial(cx, key, Route::Direct, CHECK_TIMEOUT + 4 * round_trip),
+            _ => {}
+        }
+        if let Some(lane) = self.lanes.get_mut(key).filter(|_| need == Need::DirectLink) {
+            lane.need = Need::Nothing;
         }
         let is_blocked = round.tries_relays && !is_answered;
         if need == Need::Delivery && (is_blocked || listed.is_none()) {
@@ -196,7 +229,7 @@ impl<T: Transport> Links<T> {
         let to = if let Route::ToRelay(relay) = route { relay } else { key.0 };
         // A replacement takes the place of its link.
         if !self.has_link(key.0, key.1) && !self.make_room(cx, 1) {
-            return self.search_of(key).into_iter().for_each(|search| search.on_no_room(cx.now));
+            return;
         }
         let Some(lane) = self.lanes.get_mut(key) else { return };
         let Some((wire, addr)) = cx.node.dial_link(to) else { return };
@@ -217,6 +250,30 @@ impl<T: Transport> Links<T> {
             Some(search) if state == LinkState::Dialing => search.on_unreached(),
             Some(search) => search.on_refused(cx.now, cx.node.random()),
             None => {}
+        }
+        if state == LinkState::Dialing {
+            // It was a check, so the path of the other dial has failed.
+            for stream in self.streams_of(key, |link| link.is_direct() && link.state.is_opening()) {
+                self.abort(cx, stream);
+            }
+            self.search_of(key).into_iter().for_each(Search::on_unreached);
+        }
+    }
+
+    /// Handles a dial that the member's system has accepted.
+    pub(super) fn on_connected(&mut self, cx: &mut LinkContext<'_, T>, stream: StreamId) {
+        let Some(link) = self.links.get_mut(&stream).filter(|link| link.state == LinkState::Dialing) else {
+            return;
+        };
+        (link.state, link.used) = (LinkState::Connected, cx.now);
+        let (key, is_direct) = (link.key(), link.is_direct());
+        if is_direct
+            && self
+                .links_of(key)
+                .any(|(other, link)| other != stream && link.is_direct() && link.state.is_opening())
+        {
+            // It was a check, and would only wait behind the other dial.
+            self.abort(cx, stream);
         }
     }
 
@@ -257,7 +314,7 @@ impl<T: Transport> Links<T> {
     ) -> bool {
         let Some(link) = self.links.get_mut(&stream) else { return false };
         let opening = match cx.node.read_link(&mut link.wire, bytes) {
-            Ok(Some(messages)) => Opening::decode(messages),
+            Ok(Some(mut messages)) => Opening::decode(&mut messages),
             Ok(None) => return false,
             Err(_) => {
                 count(&mut cx.stats.links_malformed);
@@ -269,9 +326,7 @@ impl<T: Transport> Links<T> {
             (LinkState::Dialing | LinkState::Connected, _) if link.wire.is_ready() => {
                 self.on_challenge(cx, stream);
             }
-            (LinkState::Requested, Some(Opening::Link(_, greeting, next))) => {
-                self.meet(cx, stream, greeting, next);
-            }
+            (LinkState::Requested, Some(Opening::Link(_, hello))) => self.meet(cx, stream, hello),
             _ => self.abort(cx, stream),
         }
         true
@@ -280,6 +335,11 @@ impl<T: Transport> Links<T> {
     fn on_challenge(&mut self, cx: &mut LinkContext<'_, T>, stream: StreamId) {
         let Some(link) = self.links.get(&stream) else { return };
         let (key, now) = (link.key(), cx.now);
+        // Rule "repeated only to the same end": another process must not meet an end that is about to be replaced.
+        let flight = self.peers.get(key.0).and_then(|peer| peer.session.flight);
+        if flight.is_some_and(|flight| flight.epoch != link.wire.epoch()) {
+            return self.renew(cx, key.0);
+        }
         let is_as_good = |other: &Link<T::Wire>| other.is_direct() || !link.is_direct();
         // Rule "replaced only by a working link": the old one makes progress again. Or another dial was faster.
         let is_redundant = self.links_of(key).any(|(other_stream, other)| match other.state {
@@ -307,29 +367,38 @@ impl<T: Transport> Links<T> {
     ) {
         let (stream, member) = (wire.stream(), wire.peer());
         let remote_host = from.and_then(Addr::as_ip).map(|addr| addr.ip());
-        let lane = match Opening::decode(LinkMessages::new(opening)) {
+        let mut messages = LinkMessages::new(opening);
+        let lane = match Opening::decode(&mut messages) {
             Some(Opening::Tunnel(to)) if self.open_tunnel(cx, stream, to) => return,
             // A replacement takes the place of its link.
-            Some(Opening::Link(lane, greeting, next))
+            Some(Opening::Link(lane, hello))
                 if self.has_link(member, lane)
                     || self.is_within_share(cx, member, remote_host) && self.make_room(cx, 1) =>
             {
-                Some((lane, greeting, next))
+                Some((lane, hello))
             }
             _ => None,
         };
-        let key = (member, lane.map_or(Lane::Quick, |(lane, ..)| lane));
-        let is_tunnel = lane.is_some_and(|(_, greeting, _)| greeting.is_tunnel);
+        let key = (member, lane.as_ref().map_or(Lane::Quick, |(lane, _)| *lane));
+        let is_tunnel = lane.as_ref().is_some_and(|(_, hello)| hello.greeting.is_tunnel);
         let route = if is_tunnel { Route::Tunnel(None) } else { Route::Direct };
         let link = Link { state: LinkState::Requested, remote_host, ..Link::new(wire, key, route, cx.now) };
         self.links.insert(stream, link);
-        let Some((_, greeting, next)) = lane else {
+        let Some((_, hello)) = lane else {
             count(&mut cx.stats.links_refused);
             return self.abort(cx, stream);
         };
         self.peers.activate(cx.node, member);
         self.lanes.get_or_insert(key).links.push(stream);
-        self.meet(cx, stream, greeting, next);
+        let Greeting { own, known, .. } = hello.greeting;
+        self.meet(cx, stream, hello);
+        // Rule "no flight into a forgotten session".
+        if known.is_none()
+            && self.peers.forgotten.of(member) != Some(own)
+            && self.links.get(&stream).is_some_and(|link| link.state.is_open())
+        {
+            self.read_packets(cx, stream, Some(messages), &mut []);
+        }
         if !rest.is_empty() {
             self.read(cx, stream, rest);
         }
@@ -356,7 +425,7 @@ impl<T: Transport> Links<T> {
     }
 
     /// Handles the peer's greeting and the ack behind it, and opens the link unless it is outdated.
-    fn meet(&mut self, cx: &mut LinkContext<'_, T>, stream: StreamId, greeting: Greeting, next: u64) {
+    fn meet(&mut self, cx: &mut LinkContext<'_, T>, stream: StreamId, Hello { greeting, next, flow }: Hello) {
         let Some(link) = self.links.get(&stream) else { return };
         let (key @ (member, lane), epoch) = (link.key(), link.wire.epoch());
         let Some(peer) = self.peers.get(member) else { return violated!("a lane has a peer") };
@@ -372,7 +441,24 @@ impl<T: Transport> Links<T> {
                 self.disconnect(cx, member, Some(stream));
                 self.end_session(cx, member, own);
             }
-            Meeting::Continues => {}
+            Meeting::Continues => {
+                if let Some(flight) = peer
+                    .session
+                    .flight
+                    .filter(|flight| !flight.may_repeat(cx.now, own, (stream, epoch), greeting))
+                {
+                    // The link of the flight may still bring the answer.
+                    let is_pending = flight.stream != stream
+                        && flight.epoch == epoch
+                        && self.links.get(&flight.stream).is_some_and(|link| link.state.is_opening());
+                    if is_pending {
+                        return self.abort(cx, stream);
+                    }
+                    // The peer counts its own flight to the session that ends here.
+                    self.peers.forgotten.add(member, (greeting.known == Some(own)).then_some(greeting.own));
+                    return self.renew(cx, member);
+                }
+            }
         }
         // Before the ack, after which a dead link would expect nothing.
         let is_stalled = self.is_stalled(cx, key);
@@ -386,6 +472,15 @@ impl<T: Transport> Links<T> {
                 return self.renew(cx, member);
             };
             self.peers.unacked -= freed;
+            // A link that waits for the end of a pause has its turn, too.
+            let has_carried = freed > 0 || flow.as_ref().is_some_and(PeerFlow::has_pause);
+            self.links.entry(stream).and_modify(|link| link.has_carried = has_carried);
+        }
+        if let Some(flow) = flow {
+            self.on_flow_control(
+                member,
+                if greeting.known == Some(own) { flow } else { flow.without_drops() },
+            );
         }
         self.establish(cx, stream, key, is_stalled);
         self.schedule_lane(key);

@@ -4,7 +4,7 @@ use alloc::vec::Vec;
 
 use swim_codec::{CHUNK_OVERHEAD, FrameWriter, LinkMessage, PAYLOAD_OVERHEAD};
 
-use super::flow::{Content, Queued};
+use super::flow::Queued;
 
 /// Maximum length of the records of a packet, in bytes. The rest of a frame has room for its header, an ack and a probe.
 pub(super) const PACKET_MAX: usize = 61_800;
@@ -31,15 +31,22 @@ pub(super) struct Packet {
     /// At least the length of the records on the wire, in bytes.
     len: usize,
     max: usize,
+    /// Approximate number of bytes that its messages take in memory, also at the receiver.
+    size: usize,
 }
 
 impl Packet {
     pub(super) fn new(max: usize) -> Self {
-        Self { records: Vec::new(), len: 0, max }
+        Self { records: Vec::new(), len: 0, max, size: 0 }
     }
 
+    #[cfg(test)]
     pub(super) fn len(&self) -> usize {
         self.len
+    }
+
+    pub(super) fn size(&self) -> usize {
+        self.size
     }
 
     pub(super) fn remaining(&self) -> usize {
@@ -49,11 +56,13 @@ impl Packet {
     /// Adds a record for which there is room.
     #[inline]
     pub(super) fn push(&mut self, record: Record) {
-        self.len += match &record {
-            Record::Whole(message) => message.record_len(),
-            Record::Chunk { from, to, .. } => CHUNK_OVERHEAD + to - from,
-            Record::Grant(_) | Record::Abandon(_) => CHUNK_OVERHEAD,
+        let (len, size) = match &record {
+            Record::Whole(message) => (message.record_len(), message.payload.size()),
+            Record::Chunk { from, to, .. } => (CHUNK_OVERHEAD + to - from, 0),
+            Record::Grant(_) | Record::Abandon(_) => (CHUNK_OVERHEAD, 0),
         };
+        self.len += len;
+        self.size += size.max(len);
         self.records.push(record);
     }
 
@@ -72,16 +81,11 @@ impl Packet {
         let mut fits = true;
         for record in &self.records {
             fits &= match *record {
-                Record::Whole(ref message) => match &message.content {
-                    Content::One(payload) | Content::Long(payload) => {
-                        frame.push_payload(&payload.encoded_parts())
-                    }
-                    Content::Run(_, run) => run.iter().all(|message| frame.push_payload(&[message])),
-                },
-                Record::Chunk { ref message, id, from, to } => message.payload().is_some_and(|payload| {
+                Record::Whole(ref message) => frame.push_payload(&message.payload.encoded_parts()),
+                Record::Chunk { message: Queued { ref payload, .. }, id, from, to } => {
                     let left = u32::try_from(payload.encoded_len() - to).unwrap_or(u32::MAX);
                     frame.push_chunk(id, left, &slice_parts(payload.encoded_parts(), from, to))
-                }),
+                }
                 Record::Grant(id) => frame.push_link(LinkMessage::Grant { id }),
                 Record::Abandon(id) => frame.push_link(LinkMessage::Abandon { id }),
             };
@@ -93,7 +97,7 @@ impl Packet {
 }
 
 /// Returns the range `from..to` of the concatenated parts, without copying them.
-fn slice_parts(parts: [&[u8]; 3], from: usize, to: usize) -> [&[u8]; 3] {
+fn slice_parts(parts: [&[u8]; 4], from: usize, to: usize) -> [&[u8]; 4] {
     let mut start = 0;
     parts.map(|part| {
         let clamp = |at: usize| at.saturating_sub(start).min(part.len());

@@ -22,14 +22,19 @@ use core::time::Duration;
 use swim_codec::SessionEnd;
 use swim_core::{Epoch, Instant, MemberId, State};
 
+use super::budget::Budget;
 use super::dial::{FIRST_DIAL_TIMEOUT, UNREACHABLE_AFTER};
+use super::first_flight::Forgotten;
+use super::flow::Queued;
 use super::in_flight::Tally;
 use super::lanes::{Lane, LaneKey, Need};
 use super::link::{Link, LinkState};
 use super::session::{Outbound, Session};
 use super::transport::{Listed, Transport, Wire};
 use super::{Deadline, LinkContext, LinkEvent, Links};
-use crate::header::{Header, LOCK_TOPIC, Payload};
+use crate::header::Header;
+use crate::loss_cause::LossCause;
+use crate::payload::Payload;
 use crate::stats::count;
 
 /// Time for which the session with a member that is gone is kept.
@@ -50,13 +55,14 @@ pub(super) struct Peers {
     resting: BTreeMap<MemberId, Session>,
     /// Their number after the last removal.
     rested: usize,
+    pub(super) forgotten: Forgotten,
     /// The last end that this process has created.
     last_end: Option<SessionEnd>,
     /// Number of bytes in packets without an ack, over all sessions.
     pub(super) unacked: usize,
 }
 
-budgets!(Peers { returns: [unacked], stays: [active, resting, rested, last_end] });
+budgets!(Peers { returns: [unacked], stays: [active, resting, rested, forgotten, last_end] });
 
 #[cfg_attr(test, derive(Clone, Hash))]
 pub(super) struct Peer {
@@ -76,6 +82,8 @@ pub(super) struct Peer {
 #[cfg_attr(test, derive(Hash))]
 pub(super) struct Gone {
     since: Instant,
+    /// Of the process, as far as it was known then.
+    epoch: Option<Epoch>,
     /// The messages that were counted as lost.
     written_off: Tally,
 }
@@ -126,7 +134,9 @@ impl Peers {
         session.shrink();
         self.resting.insert(member, session);
         if self.resting.len() >= RESTING_MIN.max(2 * self.rested) {
-            self.resting.retain(|&member, _| node.listed(member).is_some());
+            for (member, session) in self.resting.extract_if(.., |&member, _| node.listed(member).is_none()) {
+                self.forgotten.add(member, session.peer());
+            }
             self.rested = self.resting.len();
         }
     }
@@ -208,6 +218,9 @@ impl<T: Transport> Links<T> {
         member: MemberId,
         listed: Option<Listed>,
     ) {
+        if !self.is_linked(member) {
+            self.report_farewell(member);
+        }
         let Some(peer) = self.peers.get(member) else { return };
         let is_linked = match listed {
             Some(listed) if listed.is_live() => return self.resume(cx, member),
@@ -248,9 +261,9 @@ impl<T: Transport> Links<T> {
             self.return_urgent((member, lane));
             self.messages((member, lane)).for_each(|message| written_off.add(message));
         }
-        self.lose_to_peer(member, written_off);
+        self.lose_to_peer(member, written_off, LossCause::Dead);
         let Some(peer) = self.peers.get_mut(member) else { return };
-        peer.gone = Some(Gone { since: cx.now, written_off });
+        peer.gone = Some(Gone { since: cx.now, epoch: peer.epoch.max(peer.session.epoch()), written_off });
         self.deadlines.insert((cx.now + KEPT_FOR, Deadline::Forget(member)));
         self.events.push_back(LinkEvent::Gone(member));
         for lane in Lane::ALL {
@@ -266,7 +279,7 @@ impl<T: Transport> Links<T> {
         for (member, peer) in self.peers.iter() {
             let Some(Gone { since, .. }) = peer.gone else { continue };
             let messages = Lane::ALL.into_iter().flat_map(|lane| self.messages((member, lane)));
-            let len = messages.map(|message| message.count_and_len().1).sum::<usize>();
+            let len = messages.map(|message| message.payload.size()).sum::<usize>();
             gone.push((since, member, GONE_OVERHEAD + len + peer.session.incomplete_len()));
         }
         gone.sort_unstable();
@@ -293,12 +306,10 @@ impl<T: Transport> Links<T> {
     /// Removes the queued records that are better sent elsewhere or anew than late.
     pub(super) fn return_urgent(&mut self, key: LaneKey) {
         // Their leases are renewed anyway.
-        self.lanes.take_where(
-            key,
-            |it| matches!(it.header, Header::Tell { topic, .. } if topic == LOCK_TOPIC.raw()),
-        );
-        let is_urgent =
-            |it: &Payload| it.request().is_some() || matches!(it.header, Header::Forward { to: 1.., .. });
+        self.lanes.take_where(key, |it| it.header == Header::Lock);
+        let is_urgent = |it: &Payload| {
+            it.request().is_some() || it.forwarding().is_some_and(|it| !it.receivers.is_empty())
+        };
         for payload in self.lanes.take_where(key, is_urgent) {
             self.events.push_back(LinkEvent::Unsent(key.0, payload));
         }
@@ -339,26 +350,23 @@ impl<T: Transport> Links<T> {
 
     /// Rule "no packet enters a second session". The next one has this end. The open links must have ended.
     pub(super) fn end_session(&mut self, cx: &mut LinkContext<'_, T>, member: MemberId, own: SessionEnd) {
-        let mut lost = Tally::default();
+        self.report_farewell(member);
         let Some(peer) = self.peers.get(member) else { return };
         let gone = peer.gone;
+        let unacked: Vec<Queued> =
+            Lane::ALL.into_iter().flat_map(|lane| peer.session.outbound(lane).messages()).cloned().collect();
+        let mut lost = self.drop_messages(member, unacked);
         for lane in Lane::ALL {
-            match gone {
-                Some(_) => self.drop_queue((member, lane)),
-                None => self
-                    .peers
-                    .outbound((member, lane))
-                    .into_iter()
-                    .flat_map(Outbound::messages)
-                    .for_each(|it| lost.add(it)),
+            if gone.is_some() {
+                self.drop_queue((member, lane));
             }
             self.lanes.restart((member, lane));
             self.lanes.take_where((member, lane), |payload| payload.reply().is_some());
         }
-        self.lose_to_peer(member, lost);
         let Some(peer) = self.peers.get_mut(member) else { return };
         let ended = mem::replace(&mut peer.session, Session::new(own));
         (peer.gone, peer.leaves) = (None, false);
+        self.peers.forgotten.add(member, ended.peer());
         self.peers.unacked -= ended.unacked_len();
         if let Some(gone) = gone {
             self.deadlines.remove(&(gone.since + KEPT_FOR, Deadline::Forget(member)));
@@ -369,24 +377,38 @@ impl<T: Transport> Links<T> {
             count(&mut cx.stats.messages_cut);
             self.grant_waiting(cx);
         }
-        self.events.push_back(LinkEvent::Ended(member, ended.epoch()));
+        self.events.push_back(LinkEvent::Ended(member, ended.addressee()));
     }
 
     fn drop_queue(&mut self, key: LaneKey) {
-        let mut lost = Tally::default();
-        self.lanes.take_all(key).iter().for_each(|message| lost.add(message));
-        if !self.peers.is_gone(key.0) {
-            self.lose_to_peer(key.0, lost);
-        }
+        let queued = self.lanes.take_all(key);
+        self.drop_messages(key.0, queued);
         if let Some(lane) = self.lanes.get_mut(key) {
             lane.need = Need::Nothing;
         }
     }
 
+    /// Gives up messages, and returns their numbers. A process that still runs will learn of those without a response.
+    fn drop_messages(&mut self, member: MemberId, messages: Vec<Queued>) -> Tally {
+        let mut lost = Tally::default();
+        messages.iter().for_each(|message| lost.add(message));
+        let Some(peer) = self.peers.get(member) else { return lost };
+        let epoch = peer.gone.map_or(peer.session.addressee(), |gone| gone.epoch);
+        if peer.gone.is_none() {
+            self.lose_to_peer(member, lost, LossCause::SessionEnded);
+        }
+        let dropped: Vec<Payload> =
+            messages.into_iter().filter(|it| it.budget == Budget::Streams).map(|it| it.payload).collect();
+        if let Some(epoch) = epoch.filter(|_| !dropped.is_empty()) {
+            self.events.push_back(LinkEvent::Dropped(member, epoch, dropped));
+        }
+        lost
+    }
+
     /// Records what a process will not confirm. One that leaves expects no response or broadcast, and its next process must not be
-    /// named for those. Messages still count, because it may have been only their forwarder.
-    fn lose_to_peer(&mut self, member: MemberId, lost: Tally) {
+    /// named for those.
+    fn lose_to_peer(&mut self, member: MemberId, lost: Tally, cause: LossCause) {
         let leaves = self.peers.get(member).is_some_and(|peer| peer.leaves);
-        self.lose(member, if leaves { lost.without_transient() } else { lost });
+        self.lose(member, if leaves { lost.without_transient() } else { lost }, cause);
     }
 }

@@ -1,7 +1,9 @@
 //! Queues under drawn operations, compared with a plain list. Each test runs a few fixed seeds, and prints them.
 
 use alloc::collections::VecDeque;
+use alloc::format;
 use alloc::vec::Vec;
+use core::iter;
 
 use bytes::Bytes;
 use sim::Rng;
@@ -13,12 +15,16 @@ use super::model::end::{body_of, member, start_frame};
 use super::packet::Packet;
 use super::receive::{Buffers, Effects, FrameReader};
 use super::session::{Inbound, Outbound};
-use crate::config::TalkConfig;
-use crate::groups::Groups;
-use crate::header::{HEADER_MAX, Header, Ids, Payload, SeqNo};
+use crate::config::{TalkConfig, WINDOW, WINDOW_MIN};
+use crate::header::{Ask, HEADER_MAX, Header, Intent};
+use crate::loss_cause::LossCause;
 use crate::message::RunBuilder;
+use crate::payload::{Payload, Received};
+use crate::schema::{SCHEMA_MAX, SchemaHash, SchemaText, SenderSchema};
 use crate::seeded::for_each_seed;
 use crate::stats::TalkStats;
+use crate::subject::Subject;
+use crate::subscriptions::Stream;
 use crate::topic::{TopicId, TopicKey};
 
 fn key() -> LaneKey {
@@ -29,22 +35,75 @@ fn response(call: u32) -> Header {
     Header::Response { call, last: true, load: 0 }
 }
 
-/// Returns a request or a response with this number on one of some topics, whose length is of any magnitude up to `max`.
-fn message(rng: &mut Rng, call: u32, max: u64) -> Payload {
-    let len = usize::try_from(rng.scaled(1..=max)).unwrap() - 1;
-    let body: Bytes = (0..=250).cycle().skip(rng.index(250)).take(len).collect();
-    let header = if rng.chance(0.5) {
-        Header::Ask { call, topic: 1, timeout: 1, acks: false, ids: Ids::default() }
-    } else {
-        response(call)
-    };
-    Payload::new(header, body).on_topic(rng.scaled(1..=12))
+fn subject(topic: TopicKey) -> Subject {
+    Subject::new(&TopicId::from_raw(topic), "")
 }
 
-fn long_message(rng: &mut Rng, call: u32) -> Payload {
-    let like = message(rng, call, 1);
-    let body = alloc::vec![call.to_le_bytes()[0]; 60_000 + rng.index(140_000)];
-    Payload::new(like.header, body.into()).on_topic(like.topic)
+fn tell(topic: TopicKey, body: Bytes) -> Payload {
+    Payload::message(subject(topic), Intent::Publish, body)
+}
+
+/// Returns a body that starts with this number, and has so many more bytes.
+fn body(number: u32, len: usize) -> Bytes {
+    let pattern: Vec<u8> = (0..=250).collect();
+    [&number.to_be_bytes(), &pattern.repeat(len.div_ceil(pattern.len()))[..len]].concat().into()
+}
+
+/// Returns a length of any magnitude, and often one of several frames.
+fn draw_len(rng: &mut Rng) -> usize {
+    if rng.chance(0.3) {
+        60_000 + rng.index(200_000)
+    } else {
+        usize::try_from(rng.scaled(1..=150_000)).unwrap() - 1
+    }
+}
+
+/// Returns a request or a response with this number on one of some topics.
+fn draw_call(rng: &mut Rng, call: u32) -> Payload {
+    let (topic, body) = (rng.scaled(1..=12), body(call, draw_len(rng)));
+    if rng.chance(0.5) {
+        Payload::with_subject(Header::Ask(Ask { call, topic, ..Ask::default() }), subject(topic), body)
+    } else {
+        Payload::new(response(call), body).on_topic(topic)
+    }
+}
+
+/// Returns one message or a batch to queue, and each of its messages alone.
+fn draw_messages(rng: &mut Rng, subject: &Subject, number: u32) -> (Payload, Vec<Payload>) {
+    let alone = |body| Payload::message(subject.clone(), Intent::Publish, body);
+    if rng.chance(0.7) {
+        let payload = alone(body(100 * number, draw_len(rng)));
+        return (payload.clone(), alloc::vec![payload]);
+    }
+    let (mut run, mut messages) = (RunBuilder::default(), Vec::new());
+    for index in 0..=u32::try_from(rng.below(9)).unwrap() {
+        let body = body(100 * number + index, rng.index(1_600));
+        run.push(&body);
+        messages.push(alone(body));
+    }
+    (Payload::batch(subject.clone(), Intent::Publish, run.finish()), messages)
+}
+
+/// Returns each message of a batch alone, or else the message itself.
+fn split(mut received: Received) -> Vec<Payload> {
+    let (Header::Tell { intent, .. }, Some(subject)) = (received.header, &received.subject) else {
+        return alloc::vec![received.to_payload()];
+    };
+    let bodies = iter::once(received.body).chain(iter::from_fn(|| received.run.pop_front()));
+    bodies.map(|body| Payload::message(subject.clone(), intent, body)).collect()
+}
+
+fn is_same(one: &Payload, other: &Payload) -> bool {
+    one.encoded_parts() == other.encoded_parts()
+}
+
+/// Queues a message for as long as its stream has room, and returns the number of their bytes.
+fn fill_stream(lanes: &mut Lanes, stream: Stream, payload: &Payload, window: usize) -> usize {
+    let before = lanes.queued.total();
+    while lanes.has_room_in_stream(key().0, stream, payload.size(), window) {
+        lanes.push_to_stream(key().0, stream, payload.clone());
+    }
+    lanes.queued.total() - before
 }
 
 /// Both ends of one direction of a session.
@@ -52,7 +111,7 @@ fn long_message(rng: &mut Rng, call: u32) -> Payload {
 struct Receiver {
     outbound: Outbound,
     inbound: Inbound,
-    messages: Vec<Bytes>,
+    messages: Vec<Payload>,
 }
 
 impl Receiver {
@@ -60,7 +119,7 @@ impl Receiver {
     fn write(&mut self, rng: &mut Rng, lanes: &mut Lanes) -> Vec<u8> {
         if !self.outbound.has_unwritten() {
             let mut packet = Packet::new(5_000 + rng.index(60_000));
-            lanes.fill(key(), &mut packet);
+            lanes.fill(key(), &mut self.outbound.schemas, &mut packet);
             self.outbound.push(Instant::ZERO, packet);
         }
         let (mut keyring, mut buf) = (Keyring::plain(), Vec::new());
@@ -92,7 +151,7 @@ impl Receiver {
             effects: Effects::default(),
         };
         assert!(reader.read(LinkMessages::new(body_of(&mut frame))).is_ok(), "a malformed frame");
-        self.messages.extend(received.iter().map(|message| message.to_payload().encode()));
+        self.messages.extend(received.into_iter().flat_map(split));
         if rng.chance(0.5) {
             assert!(self.outbound.on_ack(self.inbound.next()).is_ok());
         }
@@ -105,6 +164,22 @@ impl Receiver {
             }
             self.receive(rng, lanes);
         }
+        assert_eq!((lanes.queued.total(), self.inbound.incomplete.len()), (0, 0));
+    }
+
+    /// Checks that those of the sent messages that match have arrived once each, and in their order.
+    #[track_caller]
+    fn assert_in_order(&self, sent: &[Payload], matches: impl Fn(TopicKey) -> bool) {
+        let expected = (0..sent.len()).filter(|&at| matches(sent[at].topic));
+        let arrived = self.positions(sent).into_iter().filter(|&at| matches(sent[at].topic));
+        assert_eq!(arrived.collect::<Vec<_>>(), expected.collect::<Vec<_>>());
+    }
+
+    /// Returns the position of each arrived message among the sent ones.
+    #[track_caller]
+    fn positions(&self, sent: &[Payload]) -> Vec<usize> {
+        let position = |message| sent.iter().position(|it| is_same(it, message));
+        self.messages.iter().map(position).collect::<Option<_>>().expect("each arrives as it was sent")
     }
 
     /// Loses a frame with its link. The next link repeats all packets without an ack.
@@ -122,23 +197,17 @@ fn messages_of_any_length_arrive_whole_once_and_in_the_order_of_their_topic_unle
         lanes.get_or_insert(key());
         for call in 0..100 {
             match rng.below(12) {
-                0..=4 => {
-                    let payload =
-                        if rng.chance(0.3) { long_message(rng, call) } else { message(rng, call, 150_000) };
-                    lanes.push(Instant::ZERO, key(), payload.clone()).map(drop).unwrap();
+                0..=3 => {
+                    let payload = draw_call(rng, call);
+                    assert!(lanes.push(key(), payload.clone()));
                     expected.push(payload);
                 }
-                5 => {
-                    // Messages of the program keep no order with calls.
-                    let (mut run, topic) = (RunBuilder::default(), rng.scaled(13..=16));
-                    for index in 0..=u32::try_from(rng.below(9)).unwrap() {
-                        let header = Header::Ack { call: 10 * call + index };
-                        let payload =
-                            Payload::new(header, message(rng, call, 200).body.clone()).on_topic(topic);
-                        run.push(&[], &payload.encode());
-                        expected.push(payload);
-                    }
-                    lanes.push_run(key(), topic, run.finish());
+                4 | 5 => {
+                    // Messages without a response keep no order with calls.
+                    let topic = rng.number(13..=16);
+                    let (payload, messages) = draw_messages(rng, &subject(topic), call);
+                    lanes.push_to_stream(key().0, Stream(u16::from(topic > 14)), payload);
+                    expected.extend(messages);
                 }
                 6 => {
                     // A recent call is cancelled.
@@ -158,166 +227,184 @@ fn messages_of_any_length_arrive_whole_once_and_in_the_order_of_their_topic_unle
             }
         }
         receiver.receive_all(rng, &mut lanes);
-        assert_eq!(receiver.messages.len(), expected.len());
         for topic in 1..=16 {
-            let sent: Vec<Bytes> =
-                expected.iter().filter(|it| it.topic == topic).map(Payload::encode).collect();
-            assert!(receiver.messages.iter().filter(|it| sent.contains(it)).eq(&sent), "topic {topic}");
+            receiver.assert_in_order(&expected, |other| other == topic);
         }
-        assert_eq!((lanes.queued.total(), receiver.inbound.incomplete.len()), (0, 0));
     });
 }
 
-/// Topics of a reader, some of them below others.
-const NAMES: [&str; 7] = ["a/", "a/1", "a/2", "b/", "b/1", "c", "d"];
+/// The stream of each topic of a receiver. A topic is its index.
+type Streams = [Stream; 6];
 
-fn draw_topic(rng: &mut Rng) -> TopicId {
-    TopicId::new(NAMES[rng.index(NAMES.len())], "raw")
+fn draw_streams(rng: &mut Rng) -> Streams {
+    core::array::from_fn(|_| [Stream(0), Stream(1), Stream(2), Stream::UNLISTED][rng.index(4)])
 }
 
-fn draw_inboxes(rng: &mut Rng) -> Vec<Vec<TopicId>> {
-    (0..=rng.index(4)).map(|_| (0..=rng.index(2)).map(|_| draw_topic(rng)).collect()).collect()
+fn stream_of(streams: &Streams, topic: TopicKey) -> Stream {
+    streams[usize::try_from(topic).unwrap()]
 }
 
-fn groups_of(inboxes: &[Vec<TopicId>]) -> Groups {
-    Groups::of(inboxes.iter().map(Vec::as_slice))
-}
-
-/// Queues messages with drawn topics and lengths, alone and in runs, while frames are written and lost, and the peer sends
-/// its groups. Returns the messages as they were sent, and as they have arrived.
-fn publish(rng: &mut Rng, mut groups: impl FnMut(&mut Rng) -> Groups) -> (Vec<(TopicId, Bytes)>, Vec<Bytes>) {
-    let (mut lanes, mut receiver) = (Lanes::default(), Receiver::default());
-    let mut sent = Vec::new();
+/// Queues messages and batches with drawn topics and lengths, while frames are written and lost, and the peer publishes new
+/// versions of its topics. At first it lists none. Returns the messages as they were sent, and their receiver.
+fn publish(rng: &mut Rng, mut next_streams: impl FnMut(&mut Rng) -> Streams) -> (Vec<Payload>, Receiver) {
+    let (mut lanes, mut receiver, mut sent) = (Lanes::default(), Receiver::default(), Vec::new());
+    let (mut version, mut streams) = (0, [Stream::UNLISTED; _]);
     lanes.get_or_insert(key());
-    for count in 1..=80 {
-        let topic = draw_topic(rng);
-        let tell = |len: usize| {
-            let body = alloc::vec![7; len].into();
-            // Each in another epoch, so that the receiver joins none to a run.
-            Payload::to_subscribers(topic.raw(), topic.parents(), SeqNo { epoch: count, count: 1 }, body)
-        };
+    for number in 0..80 {
         match rng.below(10) {
-            0..=3 => {
-                let payload =
-                    tell(if rng.chance(0.4) { 50_000 + rng.index(250_000) } else { rng.index(6_000) });
-                if let Some(lane) = lanes.push(Instant::ZERO, key(), payload.clone()) {
-                    lane.queue.take_groups_request(Instant::ZERO);
-                    sent.push((topic, payload.encode()));
-                }
+            0..=4 => {
+                let topic = rng.below(streams.len() as u64);
+                let (payload, messages) = draw_messages(rng, &subject(topic), number);
+                lanes.sort(key().0, version, |topic| stream_of(&streams, topic.raw()));
+                lanes.push_to_stream(key().0, stream_of(&streams, topic), payload);
+                sent.extend(messages);
             }
-            4 => {
-                let (mut run, encoded) = (RunBuilder::default(), tell(rng.index(200)).encode());
-                run.push(&[], &encoded);
-                lanes.push_run(key(), topic.raw(), run.finish());
-                sent.push((topic, encoded));
-            }
-            5 => lanes.on_groups(key(), groups(rng)),
-            6 => drop(lanes.push(Instant::ZERO, key(), long_message(rng, count).on_topic(topic.raw()))),
-            7 if rng.chance(0.3) => receiver.lose_frame(rng, &mut lanes),
+            5 => (version, streams) = (version + 1, next_streams(rng)),
+            6 if rng.chance(0.3) => receiver.lose_frame(rng, &mut lanes),
             _ => receiver.receive(rng, &mut lanes),
         }
     }
     receiver.receive_all(rng, &mut lanes);
-    assert_eq!((lanes.queued.total(), receiver.inbound.incomplete.len()), (0, 0));
-    (sent, receiver.messages)
-}
-
-#[track_caller]
-fn assert_in_order(sent: &[(TopicId, Bytes)], arrived: &[Bytes], matches: impl Fn(TopicId) -> bool) {
-    let expected: Vec<&Bytes> = sent.iter().filter(|(topic, _)| matches(*topic)).map(|(_, it)| it).collect();
-    assert!(arrived.iter().filter(|message| expected.contains(message)).eq(expected.iter().copied()));
+    (sent, receiver)
 }
 
 #[test]
-fn the_messages_to_one_inbox_arrive_in_their_order_whenever_its_groups_become_known() {
+fn the_messages_of_one_stream_arrive_in_their_order_whenever_its_topics_become_known() {
     let overtaken = core::cell::Cell::new(0);
     for_each_seed(60, |rng| {
-        let inboxes = draw_inboxes(rng);
-        let (sent, arrived) = publish(rng, |_| groups_of(&inboxes));
-        for inbox in &inboxes {
-            assert_in_order(&sent, &arrived, |topic| inbox.iter().any(|&own| topic.is_under(own)));
+        let streams = draw_streams(rng);
+        let (sent, receiver) = publish(rng, |_| streams);
+        for stream in streams {
+            receiver.assert_in_order(&sent, |topic| stream_of(&streams, topic) == stream);
         }
-        let positions = arrived.iter().filter_map(|message| sent.iter().position(|(_, it)| it == message));
-        overtaken.set(overtaken.get() + u32::from(!positions.is_sorted()));
+        overtaken.set(overtaken.get() + u32::from(!receiver.positions(&sent).is_sorted()));
     });
     assert!(
         overtaken.get() > 20 || depth::is_quick(),
-        "messages to other inboxes overtake them in only {overtaken:?} seeds"
+        "messages of other streams overtake them in only {overtaken:?} seeds"
     );
 }
 
 #[test]
-fn the_messages_on_one_topic_arrive_whole_once_and_in_their_order_however_the_groups_change() {
+fn the_messages_on_one_topic_arrive_whole_once_and_in_their_order_however_the_streams_change() {
     for_each_seed(60, |rng| {
-        let (sent, arrived) = publish(rng, |rng| groups_of(&draw_inboxes(rng)));
-        for name in NAMES {
-            assert_in_order(&sent, &arrived, |topic| topic == TopicId::new(name, "raw"));
+        let (sent, receiver) = publish(rng, draw_streams);
+        for topic in 0..6 {
+            receiver.assert_in_order(&sent, |other| other == topic);
         }
     });
 }
 
 #[test]
-fn a_topic_behind_a_long_message_has_room_for_as_many_bytes_again_up_to_half_of_the_total() {
-    let zeros = Bytes::from(alloc::vec![0; 60 << 20]);
-    let tell = |topic, len| Payload::to_subscribers(topic, &[], SeqNo::default(), zeros.slice(..len));
+fn each_value_arrives_with_its_schema_although_the_session_has_no_room_for_all() {
+    for_each_seed(20, |rng| {
+        let schemas: Vec<SenderSchema> = (0..200)
+            .map(|number| format!("{number}{}", " ".repeat(SCHEMA_MAX - 3 - rng.index(4_000))))
+            .map(|text| SenderSchema::new(SchemaHash::of(&text), SchemaText::Remote(text.into()), None))
+            .collect();
+        let (mut lanes, mut receiver, mut sent) = (Lanes::default(), Receiver::default(), Vec::new());
+        for number in 0..300 {
+            let topic = rng.below(3);
+            let schema = Some(schemas[rng.index(schemas.len())].clone());
+            let (payload, messages) = draw_messages(rng, &Subject { schema, ..subject(topic) }, number);
+            lanes.push_to_stream(key().0, Stream(u16::try_from(topic).unwrap()), payload);
+            sent.extend(messages);
+            match rng.below(10) {
+                0 => receiver.lose_frame(rng, &mut lanes),
+                _ => receiver.receive(rng, &mut lanes),
+            }
+        }
+        receiver.receive_all(rng, &mut lanes);
+        assert_eq!(receiver.messages.len(), sent.len());
+        for (at, message) in receiver.messages.iter().enumerate() {
+            let schema = message.schema().unwrap();
+            assert!(SchemaHash::of(schema.text.as_str()) == schema.hash, "message {at}");
+        }
+    });
+}
+
+#[test]
+fn the_gap_of_earlier_messages_precedes_all_that_have_not_begun() {
+    let header =
+        Header::Gap { topic: 1, intent: Intent::Publish, count: 5, cause: LossCause::SessionEnded, epoch: 1 };
+    let all = [
+        Payload::with_subject(header, subject(1), Bytes::new()),
+        tell(1, body(1, 200_000)),
+        tell(1, body(2, 0)),
+    ];
+    for (frames, expected) in [(0, [0, 1, 2]), (1, [1, 0, 2])] {
+        for_each_seed(10, |rng| {
+            let (mut lanes, mut receiver) = (Lanes::default(), Receiver::default());
+            all[1..].iter().for_each(|it| lanes.push_to_stream(key().0, Stream(0), it.clone()));
+            (0..frames).for_each(|_| receiver.receive(rng, &mut lanes));
+            lanes.push_ahead(key().0, Stream(0), all[0].clone());
+            receiver.receive_all(rng, &mut lanes);
+            assert_eq!(receiver.positions(&all), expected);
+        });
+    }
+}
+
+#[test]
+fn each_stream_has_room_for_4_mib_or_the_window_of_its_receiver() {
+    let payload = tell(1, body(0, 10_000));
+    let mut lanes = Lanes::default();
+    for (stream, window, limit) in [(0, WINDOW, 4 << 20), (1, WINDOW, 4 << 20), (2, WINDOW_MIN, WINDOW_MIN)] {
+        let queued = fill_stream(&mut lanes, Stream(stream), &payload, window);
+        assert!((limit..=limit + 2 * payload.size()).contains(&queued), "{queued} bytes in stream {stream}");
+    }
+    assert!(lanes.has_room(key(), 1, 4 << 20), "calls have their own room");
+}
+
+#[test]
+fn a_stream_behind_a_long_message_has_room_for_as_many_bytes_again() {
+    let zeros = Bytes::from(alloc::vec![0; 58 << 20]);
     for_each_seed(20, |rng| {
         let mut lanes = Lanes::default();
         lanes.has_long_messages = true;
-        let (long, short) = ((2 << 20) + rng.index(58 << 20), 10_000 + rng.index(50_000));
-        lanes.push(Instant::ZERO, key(), tell(1, long)).map(drop).unwrap();
-        while lanes.push(Instant::ZERO, key(), tell(2, short)).is_some() {}
-        let limit = (long + (4 << 20)).min(32 << 20);
-        assert!(
-            lanes.queued.total().abs_diff(limit) < 2 * short,
-            "{} bytes behind {long}",
-            lanes.queued.total()
-        );
+        let (long, short) = ((2 << 20) + rng.index(56 << 20), 10_000 + rng.index(50_000));
+        lanes.push_to_stream(key().0, Stream(0), tell(1, zeros.slice(..long)));
+        let queued = fill_stream(&mut lanes, Stream(0), &tell(2, zeros.slice(..short)), WINDOW);
+        assert!(queued.abs_diff(long + (4 << 20)) < 2 * short, "{queued} bytes behind {long}");
     });
 }
 
 #[test]
-fn a_last_sequence_number_follows_its_messages_although_it_has_no_parents() {
-    let [prefix, topic, other] = ["a/", "a/1", "c"].map(|name| TopicId::new(name, "raw"));
-    let tell = |topic: TopicKey, parents: &[TopicKey], len| {
-        Payload::to_subscribers(topic, parents, SeqNo::default(), alloc::vec![7; len].into())
-    };
-    for_each_seed(10, |rng| {
-        let (mut lanes, mut receiver) = (Lanes::default(), Receiver::default());
-        let last =
-            Payload::new(Header::LastSeqNo { topic: topic.raw(), number: SeqNo::default() }, Bytes::new());
-        let all = [tell(topic.raw(), topic.parents(), 900_000), tell(other.raw(), &[], 1), last];
-        for payload in &all {
-            lanes
-                .push(Instant::ZERO, key(), payload.clone())
-                .unwrap()
-                .queue
-                .take_groups_request(Instant::ZERO);
-        }
-        lanes.on_groups(key(), groups_of(&[alloc::vec![prefix], alloc::vec![other]]));
-        receiver.receive_all(rng, &mut lanes);
-        assert!(receiver.messages == [1, 0, 2].map(|at| all[at].encode()));
-    });
+fn beyond_the_total_a_stream_accepts_128_kib() {
+    let mut lanes = Lanes::default();
+    lanes.push_to_stream(member(0), Stream(0), tell(1, alloc::vec![0; (64 << 20) - 1_000].into()));
+    let payload = tell(1, body(0, 2_000));
+    let queued = fill_stream(&mut lanes, Stream(0), &payload, WINDOW);
+    assert!(queued.abs_diff(128 << 10) <= payload.size(), "{queued} bytes");
 }
 
 #[test]
-fn a_short_message_passes_the_backlogs_of_other_topics() {
+fn a_short_message_or_call_passes_the_backlogs_of_other_streams_and_topics() {
     let zeros = Bytes::from(alloc::vec![0; 900_000]);
     for_each_seed(20, |rng| {
         let (mut lanes, mut receiver) = (Lanes::default(), Receiver::default());
         for topic in 1..=rng.number(1..=3) {
-            let len = usize::try_from(rng.scaled(1_000..=900_000)).unwrap();
-            let long = Payload::new(response(0), zeros.slice(..len)).on_topic(topic);
-            while lanes.push(Instant::ZERO, key(), long.clone()).is_some() {}
+            let body = zeros.slice(..usize::try_from(rng.scaled(1_000..=900_000)).unwrap());
+            if rng.chance(0.5) {
+                fill_stream(&mut lanes, Stream(u16::try_from(topic).unwrap()), &tell(topic, body), WINDOW);
+            } else {
+                let long = Payload::new(response(0), body).on_topic(topic);
+                while lanes.push(key(), long.clone()) {}
+            }
         }
         for _ in 0..rng.below(20) {
             receiver.receive(rng, &mut lanes);
         }
-        let short = Payload::new(response(1), Bytes::new()).on_topic(9);
-        lanes.push(Instant::ZERO, key(), short.clone()).map(drop).expect("room beside the others");
-        for _ in 0..4 {
+        let (call, message) = (Payload::new(response(1), Bytes::new()).on_topic(9), tell(9, Bytes::new()));
+        assert!(lanes.push(key(), call.clone()), "room beside the others");
+        assert!(lanes.has_room_in_stream(key().0, Stream(9), message.size(), WINDOW));
+        lanes.push_to_stream(key().0, Stream(9), message.clone());
+        // Each backlog has a turn, and so have the calls without one.
+        for _ in 0..6 {
             receiver.receive(rng, &mut lanes);
         }
-        assert!(receiver.messages.contains(&short.encode()));
+        for short in [call, message] {
+            assert!(receiver.messages.iter().any(|it| is_same(it, &short)), "{:?}", short.header);
+        }
     });
 }
 
@@ -334,17 +421,14 @@ fn a_queue_accepts_exactly_the_messages_for_which_it_has_room_and_returns_them()
             let len = usize::try_from(rng.scaled(1_000..=zeros.len() as u64)).unwrap();
             let payload = Payload::new(response(call), zeros.slice(..len)).on_topic(rng.below(3));
             let has_room = lanes.has_room(keys[at], payload.topic, payload.size());
-            match lanes.push(Instant::ZERO, keys[at], payload) {
-                Some(_) if has_room => accepted[at].push(response(call)),
-                None if !has_room => {}
-                result => panic!("{len} bytes: room {has_room}, but {:?}", result.map(drop)),
-            }
+            assert_eq!(lanes.push(keys[at], payload), has_room, "{len} bytes");
+            accepted[at].extend(has_room.then(|| response(call)));
             assert!(lanes.queued.total() <= 65 << 20);
         }
         for (key, accepted) in keys.into_iter().zip(accepted) {
             let mut returned = lanes.take_all(key);
             returned.sort_by_key(|queued| queued.ticket);
-            let returned: Vec<_> = returned.iter().map(|queued| queued.payload().unwrap().header).collect();
+            let returned: Vec<_> = returned.iter().map(|queued| queued.payload.header).collect();
             assert_eq!(returned, accepted);
         }
         assert_eq!(lanes.queued.total(), 0);
@@ -356,12 +440,12 @@ fn messages_of_the_protocol_have_a_reserve_and_then_count_as_messages() {
     let zeros = Bytes::from(alloc::vec![0; 64 << 10]);
     let fill = |lanes: &mut Lanes, header| {
         let payload = Payload::new(header, zeros.slice(HEADER_MAX..));
-        (0..1_000).take_while(|_| lanes.push(Instant::ZERO, key(), payload.clone()).is_some()).count() << 16
+        (0..1_000).take_while(|_| lanes.push(key(), payload.clone())).count() << 16
     };
     let mut lanes = Lanes::default();
-    assert_eq!([response(0), Header::Groups].map(|header| fill(&mut lanes, header)), [4 << 20, 1 << 20]);
+    assert_eq!([response(0), Header::Lock].map(|header| fill(&mut lanes, header)), [4 << 20, 1 << 20]);
     lanes.take_all(key());
-    assert_eq!([Header::Groups, response(0)].map(|header| fill(&mut lanes, header)), [5 << 20, 0]);
+    assert_eq!([Header::Lock, response(0)].map(|header| fill(&mut lanes, header)), [5 << 20, 0]);
     lanes.take_all(key());
     assert_eq!(lanes.queued.total(), 0);
 }
@@ -371,9 +455,9 @@ fn beyond_the_total_a_lane_accepts_128_kib_and_a_refusal_leaves_no_lane() {
     let zeros = Bytes::from(alloc::vec![0; 64 << 20]);
     let of_size = |size: usize| Payload::new(response(0), zeros.slice(HEADER_MAX..size));
     let mut lanes = Lanes::default();
-    assert!(lanes.push(Instant::ZERO, (member(0), Lane::Bulk), of_size(64 << 20)).is_some());
-    assert!(lanes.push(Instant::ZERO, key(), of_size(129 << 10)).is_none());
+    assert!(lanes.push((member(0), Lane::Bulk), of_size(64 << 20)));
+    assert!(!lanes.push(key(), of_size(129 << 10)));
     assert!(lanes.get(key()).is_none());
-    let accepted = (0..1_000).take_while(|_| lanes.push(Instant::ZERO, key(), of_size(1 << 10)).is_some());
+    let accepted = (0..1_000).take_while(|_| lanes.push(key(), of_size(1 << 10)));
     assert_eq!(accepted.count(), 128);
 }

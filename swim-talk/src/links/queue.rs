@@ -1,7 +1,7 @@
 //! The queue of one lane: which message is written next.
 //!
-//! Messages are written in their order until there is a backlog. Then they are divided into *flows*, which take turns, and
-//! every second frame starts with the messages that have no flow of their own:
+//! Messages are divided into *flows*, which take turns. Each stream of the receiver has one, and so has each topic with a backlog of
+//! calls. Every second frame starts with the messages that have no flow of their own:
 //!
 //! ```text
 //!  shared     call · call ───────────────────┐
@@ -18,42 +18,36 @@
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
 use core::iter;
-use core::time::Duration;
 
 use swim_codec::CHUNK_OVERHEAD;
-use swim_core::Instant;
 
 use super::budget::{Budget, Usage};
-use super::flow::{Content, Flow, Queued, Starts, Stop, TURN};
-use super::in_flight::Ticket;
+use super::flow::{Filling, Flow, Queued, Stop, TURN};
 use super::packet::{Packet, Record};
 use super::reassembly::INTERLEAVED_MAX;
-use crate::groups::Groups;
-use crate::header::{Header, Path, Payload, decode_topics};
-use crate::topic::TopicKey;
+use super::schemas::SessionSchemas;
+use crate::payload::Payload;
+use crate::subscriptions::Stream;
+use crate::topic::{TopicId, TopicKey};
 
-/// Number of queued bytes up to which all topics keep their common order: about what a socket buffers anyway.
+/// Number of queued bytes up to which all calls keep their common order: about what a socket buffers anyway.
 const BACKLOG: usize = 256 * 1024;
 /// Maximum number of topics with their own flow, and of backlogs beside which another topic is accepted.
 const FLOWS_MAX: usize = 64;
 /// Maximum number of topics whose share of a backlog is counted.
 const SHARES_MAX: usize = 1_024;
-/// Minimum interval between two requests for the groups of the peer: about as long as a new subscription takes to be known.
-const GROUPS_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Default)]
 #[cfg_attr(test, derive(Clone, Hash))]
 pub(super) struct Queue {
-    /// The messages without a flow of their own. None of them is a message of the program while any of those has one.
+    /// The messages without a flow of their own.
     shared: Flow,
     /// In the order of their turns. None is empty.
     flows: VecDeque<(FlowKey, Flow)>,
     /// Bytes that each topic has added to `shared` during a backlog.
     shares: BTreeMap<TopicKey, usize>,
-    /// Empty until the peer has sent them, so that all messages keep one order.
-    groups: Groups,
-    /// Time of the last request for them.
-    groups_requested: Option<Instant>,
+    /// Version of the peer's topics by which the streams are sorted.
+    sorted_for: u64,
     is_shared_first: bool,
     /// Grants, and abandons of partly sent messages. They precede all messages.
     notices: Vec<Record>,
@@ -63,10 +57,8 @@ pub(super) struct Queue {
 #[derive(Clone, Copy, PartialEq, Eq)]
 #[cfg_attr(test, derive(Hash))]
 enum FlowKey {
-    /// Messages of the program to one [group](Groups) of the peer, or to the topics whose group is unknown.
-    Group(Option<u16>),
-    /// Messages of programs that travel through a forwarder. The groups of their readers are unknown.
-    Forwarded,
+    /// Messages without a response.
+    Stream(Stream),
     /// The calls on a topic, or all broadcasts or key-values, once they have a large share of a backlog.
     Topic(TopicKey),
 }
@@ -104,14 +96,15 @@ impl Queue {
             && self.backlogs(budget).count() <= FLOWS_MAX
     }
 
-    /// Returns the length of the longest message that has held up those on this topic. That many bytes can pile up behind it
-    /// although the link is fast enough for them.
-    pub(super) fn held_up_by(&self, topic: TopicKey) -> usize {
-        self.flows.iter().map(|(_, flow)| flow.longest_beside(topic)).max().unwrap_or(0)
+    pub(super) fn stream(&self, stream: Stream) -> Option<&Flow> {
+        self.position(FlowKey::Stream(stream)).map(|at| &self.flows[at].1)
     }
 
     fn backlogs(&self, budget: Budget) -> impl Iterator<Item = (TopicKey, usize)> {
-        self.flows.iter().flat_map(move |(_, flow)| flow.backlogs(budget))
+        self.flows.iter().filter_map(move |(key, flow)| match *key {
+            FlowKey::Topic(topic) if flow.usage()[budget] > TURN => Some((topic, flow.usage()[budget])),
+            _ => None,
+        })
     }
 
     /// Returns the messages, those of each flow in their order.
@@ -135,7 +128,7 @@ impl Queue {
         }
         let can_write = |flow: &Flow| match (flow.partial, flow.messages().front()) {
             (Some(partial), _) => partial.sent < partial.allowed,
-            (None, Some(first)) => first.count_and_len().1 <= TURN || self.starts_left() > 0,
+            (None, Some(first)) => first.record_len() <= TURN || self.starts_left() > 0,
             (None, None) => false,
         };
         self.all().any(can_write) || !self.notices.is_empty()
@@ -153,44 +146,32 @@ impl Queue {
 
 /// The flow of each message.
 impl Queue {
+    /// Queues something other than a message without a response.
     pub(super) fn push(&mut self, queued: Queued) {
-        let len = queued.count_and_len().1;
-        let fits = self.shared.usage().total() + len <= BACKLOG;
-        if self.flows.is_empty() && fits {
-            return self.shared.push_back(queued);
-        }
-        match queued.path() {
-            Some(_) if self.is_grouped() => self.flow_of(&queued).push_back(queued),
-            Some(_) if fits => self.shared.push_back(queued),
-            Some(_) => {
-                self.shared.push_back(queued);
-                self.regroup();
-            }
-            None => self.push_by_topic(queued, len),
-        }
-    }
-
-    /// Queues something other than a message of the program.
-    fn push_by_topic(&mut self, queued: Queued, len: usize) {
-        let topic = queued.topic();
+        let (topic, len) = (queued.payload.topic, queued.payload.size());
         if let Some(at) = self.position(FlowKey::Topic(topic)) {
             return self.flows[at].1.push_back(queued);
         }
         self.shared.push_back(queued);
+        if self.flows.is_empty() && self.shared.usage().total().max(len) <= BACKLOG {
+            return;
+        }
         if self.shares.len() >= SHARES_MAX {
             self.shares.clear();
         }
         let share = self.shares.entry(topic).or_default();
         *share = share.saturating_add(len);
-        if *share > TURN && self.count_topic_flows() < FLOWS_MAX {
+        if *share > TURN
+            && self.flows.iter().filter(|(key, _)| matches!(key, FlowKey::Topic(_))).count() < FLOWS_MAX
+        {
             self.split_off(topic);
         }
     }
 
     /// Moves the calls on a topic from `shared` to a new flow.
     fn split_off(&mut self, topic: TopicKey) {
-        let matches = |queued: &Queued| queued.topic() == topic && queued.path().is_none();
-        let (mut own, mut taken) = (Flow::counting_topics(), Vec::new());
+        let matches = |queued: &Queued| queued.payload.topic == topic;
+        let (mut own, mut taken) = (Flow::default(), Vec::new());
         if let Some((first, partial)) = self.shared.take_partial(matches) {
             own.partial = Some(partial);
             taken.push(first);
@@ -202,146 +183,61 @@ impl Queue {
         self.flows.push_back((FlowKey::Topic(topic), own));
     }
 
-    /// Moves all messages of the program to the flows of their groups.
-    fn regroup(&mut self) {
-        let matches = |queued: &Queued| queued.path().is_some();
-        let (mut started, mut unsent) = (Vec::new(), Vec::new());
-        self.update_flows(|flow, _| {
-            started.extend(flow.take_partial(matches));
-            flow.take_unsent(matches, &mut unsent);
-        });
-        // A flow continues one message.
-        started.sort_by_key(|(queued, _)| queued.ticket);
-        for (queued, partial) in started {
-            let flow = self.flow_of(&queued);
-            if flow.partial.is_none() {
-                flow.partial = Some(partial);
-                flow.push_back(queued);
-            } else {
-                self.notices.push(Record::Abandon(partial.id));
-                unsent.push(queued);
-            }
-        }
-        unsent.sort_by_key(|queued| queued.ticket);
-        for queued in unsent {
-            self.flow_of(&queued).push_back(queued);
-        }
-    }
-
-    /// Returns the flow for a message of the program, and adds it if there is none.
-    fn flow_of(&mut self, queued: &Queued) -> &mut Flow {
-        let topic = queued.topic();
-        let has_topic =
-            |(key, flow): &&(FlowKey, Flow)| matches!(key, FlowKey::Group(_)) && flow.has_topic(topic);
-        let header = queued.payload().map(|payload| payload.header);
-        let key = if queued.path() == Some(Path::Forwarded) {
-            FlowKey::Forwarded
-        } else if let Some((key, _)) = self.flows.iter().find(has_topic) {
-            // Also if its parents have changed since: a reader drops a message that a later one of its topic has overtaken.
-            *key
-        } else if let Some(Header::LastSeqNo { .. } | Header::LastUnicastSeqNo { .. }) = header {
-            // It has no parents by which to find its group, and no message to follow.
-            return &mut self.shared;
-        } else {
-            FlowKey::Group(self.groups.find(iter::once(topic).chain(decode_topics(&queued.parents()))))
-        };
-        let at = self.position(key).unwrap_or_else(|| {
-            self.flows.push_back((key, Flow::counting_topics()));
+    /// Returns the flow of a stream, and adds it if there is none. The caller must queue a message there.
+    pub(super) fn stream_mut(&mut self, stream: Stream) -> &mut Flow {
+        let at = self.position(FlowKey::Stream(stream)).unwrap_or_else(|| {
+            self.flows.push_back((FlowKey::Stream(stream), Flow::default()));
             self.flows.len() - 1
         });
         &mut self.flows[at].1
     }
 
-    /// Returns the flow of something other than a message of the program.
-    fn flow_of_topic(&mut self, topic: TopicKey) -> &mut Flow {
-        match self.position(FlowKey::Topic(topic)) {
-            Some(at) => &mut self.flows[at].1,
-            None => &mut self.shared,
+    /// Sorts the unsent messages into the streams of this version of the peer's topics, in their original order.
+    #[inline]
+    pub(super) fn sort(&mut self, version: u64, stream_of: impl Fn(&TopicId) -> Stream) {
+        if core::mem::replace(&mut self.sorted_for, version) != version && !self.flows.is_empty() {
+            self.sort_again(&|queued| {
+                queued.payload.subject.as_ref().map_or(Stream::UNLISTED, |it| stream_of(&it.topic))
+            });
+        }
+    }
+
+    #[cold]
+    fn sort_again(&mut self, stream_of: &dyn Fn(&Queued) -> Stream) {
+        let matches = |queued: &Queued| queued.budget == Budget::Streams;
+        let mut all = Vec::new();
+        self.update_flows(|flow, _| {
+            let mut unsent = Vec::new();
+            all.extend(flow.take_partial(matches).map(|(queued, partial)| (queued, Some(partial))));
+            flow.take_unsent(matches, &mut unsent);
+            all.extend(unsent.into_iter().map(|queued| (queued, None)));
+        });
+        all.sort_by_key(|(queued, _)| queued.ticket);
+        for (queued, partial) in all {
+            let flow = self.stream_mut(stream_of(&queued));
+            let is_first = flow.messages().is_empty();
+            flow.push_back(queued);
+            if is_first {
+                flow.partial = partial;
+            } else {
+                // It starts again in its place.
+                self.notices.extend(partial.map(|partial| Record::Abandon(partial.id)));
+            }
         }
     }
 
     fn position(&self, key: FlowKey) -> Option<usize> {
         self.flows.iter().position(|(other, _)| *other == key)
     }
-
-    fn count_topic_flows(&self) -> usize {
-        self.flows.iter().filter(|(key, _)| matches!(key, FlowKey::Topic(_))).count()
-    }
-
-    /// Returns whether the messages of the program are in the flows of their groups.
-    fn is_grouped(&self) -> bool {
-        self.count_topic_flows() < self.flows.len()
-    }
 }
 
-/// The groups of the peer.
+/// Removing messages.
 impl Queue {
-    /// Forgets the groups between two backlogs, unless they are recent.
-    #[inline]
-    pub(super) fn expire_groups(&mut self, now: Instant) {
-        if self.groups_requested.is_some_and(|at| now.since(at) >= GROUPS_INTERVAL) && !self.is_grouped() {
-            self.groups = Groups::default();
-            self.groups_requested = None;
-        }
-    }
-
-    /// Returns whether to request the groups now: they decide whether one queued message may overtake another one.
-    #[inline]
-    pub(super) fn take_groups_request(&mut self, now: Instant) -> bool {
-        if self.flows.is_empty() || self.groups_requested.is_some_and(|at| now.since(at) < GROUPS_INTERVAL) {
-            return false;
-        }
-        let grouped = self.flows.iter().filter(|(key, _)| matches!(key, FlowKey::Group(_)));
-        let has_several_topics = grouped.map(|(_, flow)| flow.count_topics()).sum::<usize>() > 1;
-        if has_several_topics {
-            self.groups_requested = Some(now);
-        }
-        has_several_topics
-    }
-
-    pub(super) fn on_groups(&mut self, groups: Groups) {
-        if self.groups_requested.is_some() && groups != self.groups {
-            self.groups = groups;
-            if self.is_grouped() {
-                self.regroup();
-            }
-        }
-    }
-}
-
-/// Repeating and removing messages.
-impl Queue {
-    /// Queues a message before the others of its flow. Does nothing while the first of those is partly sent.
-    pub(super) fn push_front(&mut self, payload: Payload) {
-        let budget = Budget::of(&payload);
-        let queued = Queued { content: Content::One(payload), ticket: Ticket::default(), budget };
-        let flow = match queued.path() {
-            Some(_) if self.is_grouped() => self.flow_of(&queued),
-            Some(_) => &mut self.shared,
-            None => self.flow_of_topic(queued.topic()),
-        };
-        if flow.partial.is_none() {
-            flow.push_front(queued);
-        }
-    }
-
-    pub(super) fn push_ahead(&mut self, payload: Payload) {
-        let budget = Budget::of(&payload);
-        self.shared.push_ahead(Queued { content: Content::One(payload), ticket: Ticket::default(), budget });
-    }
-
     pub(super) fn remove_request(&mut self, call: u32) -> bool {
         let mut is_removed = false;
         self.update_flows(|flow, notices| {
             if let Some(at) = flow.request_position(call) {
                 is_removed = flow.remove(at, notices).is_some();
-                // The peer would keep its trace, and wait for the request.
-                let before = at.checked_sub(1).and_then(|before| flow.messages().get(before)?.payload());
-                if before
-                    .is_some_and(|it| matches!(it.header, Header::Trace { call: other, .. } if other == call))
-                {
-                    flow.remove(at - 1, notices);
-                }
             }
         });
         is_removed
@@ -349,7 +245,7 @@ impl Queue {
 
     /// Removes and returns the messages that match.
     pub(super) fn take_where(&mut self, matches: impl Fn(&Payload) -> bool) -> Vec<Payload> {
-        let is_match = |queued: &Queued| queued.payload().is_some_and(&matches);
+        let is_match = |queued: &Queued| matches(&queued.payload);
         let mut taken = Vec::new();
         self.update_flows(|flow, notices| {
             if flow.messages().front().is_some_and(is_match) {
@@ -357,7 +253,7 @@ impl Queue {
             }
             flow.take_unsent(is_match, &mut taken);
         });
-        taken.iter().filter_map(Queued::payload).cloned().collect()
+        taken.into_iter().map(|queued| queued.payload).collect()
     }
 
     /// Prepares for a new session, which has no part of any message.
@@ -401,30 +297,30 @@ impl Queue {
 /// Packets.
 impl Queue {
     /// Moves as many records into a packet as fit. `last_id` is that of the last message that was sent in chunks.
-    pub(super) fn fill(&mut self, last_id: &mut u32, packet: &mut Packet) {
+    pub(super) fn fill(&mut self, last_id: &mut u32, schemas: &mut SessionSchemas, packet: &mut Packet) {
         // First, so that the peer has room for the messages that take their place.
         if !self.notices.is_empty() {
             let fitting = self.notices.len().min(packet.remaining() / CHUNK_OVERHEAD);
             self.notices.drain(..fitting).for_each(|notice| packet.push(notice));
         }
-        let left = self.starts_left();
+        let filling = &mut Filling { packet, schemas, starts: self.starts_left(), last_id };
         let Self { shared, flows, is_shared_first, .. } = self;
-        let starts = &mut Starts { left, last_id };
+
         *is_shared_first = !*is_shared_first && !flows.is_empty();
-        let mut is_full = *is_shared_first && shared.fill(starts, packet) == Stop::PacketFull;
+        let mut is_full = *is_shared_first && shared.fill(filling) == Stop::PacketFull;
         let mut blocked = 0;
         while !is_full
             && blocked < flows.len()
             && let Some((key, mut flow)) = flows.pop_front()
         {
-            let stop = flow.fill(starts, packet);
+            let stop = flow.fill(filling);
             is_full = stop == Stop::PacketFull;
             blocked = if stop == Stop::Blocked { blocked + 1 } else { 0 };
             if !flow.messages().is_empty() {
                 flows.push_back((key, flow));
             }
         }
-        while !is_full && shared.fill(starts, packet) == Stop::Yielded {}
+        while !is_full && shared.fill(filling) == Stop::Yielded {}
         if self.shared.messages().is_empty() && !self.shares.is_empty() {
             self.shares.clear();
         }

@@ -2,38 +2,35 @@
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
-use core::iter::Peekable;
+
 use core::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use swim_codec::{LinkMessage, LinkMessages};
 use swim_core::{Epoch, Instant, MemberId, StreamId};
 
+use super::flow_control::PeerFlow;
 use super::link::{ACK_DELAY, Arrived, LinkState, PART_MIN, STALLED_AFTER};
 use super::reassembly::{Incomplete, Reassembled};
+use super::schemas::SharedTexts;
 use super::send::ack_interval;
 use super::session::{Inbound, OutOfOrder, Outbound};
 use super::transport::{Transport, Wire};
 use super::{LinkContext, Links, Timer};
 use crate::config::TalkConfig;
-use crate::header::{Prefix, Received};
-use crate::message::RunBuilder;
+use crate::header::Header;
+use crate::payload::Received;
 use crate::stats::{TalkStats, count};
 
 /// Length of the buffers that short messages share, in bytes. A program that keeps one of them keeps the whole buffer.
 const SHARED_LEN: usize = 1024;
-/// Maximum length of the messages of a run together, in bytes. They share one buffer, too.
-const RUN_BYTES_MAX: usize = 4 * SHARED_LEN;
-/// Maximum number of messages in a run: less than a program takes from its inbox at once.
-const RUN_MAX: usize = 31;
 
 /// Memory that all links reuse.
 #[derive(Default)]
 pub(super) struct Buffers {
     /// For the next short messages; see [`SHARED_LEN`].
     shared: BytesMut,
-    prefix: Prefix,
-    run: RunBuilder,
+    schemas: SharedTexts,
 }
 
 impl Buffers {
@@ -69,7 +66,7 @@ impl<T: Transport> Links<T> {
         loop {
             match self.links.get(&stream).map(|link| link.state) {
                 Some(LinkState::Open { .. }) if !bytes.is_empty() => {
-                    return self.read_packets(cx, stream, bytes);
+                    return self.read_packets(cx, stream, None, bytes);
                 }
                 Some(state) if state.is_opening() && self.read_opening(cx, stream, &mut bytes) => {}
                 _ => return,
@@ -77,7 +74,14 @@ impl<T: Transport> Links<T> {
         }
     }
 
-    fn read_packets(&mut self, cx: &mut LinkContext<'_, T>, stream: StreamId, mut bytes: &mut [u8]) {
+    /// Reads the rest of an open link's first frame, and then the frames in `bytes`.
+    pub(super) fn read_packets(
+        &mut self,
+        cx: &mut LinkContext<'_, T>,
+        stream: StreamId,
+        first: Option<LinkMessages<'_>>,
+        mut bytes: &mut [u8],
+    ) {
         let Self { links, lanes, peers, received, buffers, .. } = self;
         let Some(link) = links.get_mut(&stream) else { return };
         let (key, len, now) = (link.key(), bytes.len(), cx.now);
@@ -99,30 +103,33 @@ impl<T: Transport> Links<T> {
             stats: cx.stats,
             effects: Effects::default(),
         };
-        let result = loop {
-            match cx.node.read_link(&mut link.wire, &mut bytes) {
-                Ok(Some(messages)) => match reader.read(messages) {
-                    Ok(()) => {}
-                    fault => break fault,
-                },
-                Ok(None) => break Ok(()),
-                Err(_) => break Err(Fault::Link),
-            }
-        };
-        let Effects { arrived, freed, grants, changes_grants } = reader.effects;
+        let mut result = first.map_or(Ok(()), |messages| reader.read(messages));
+        while result.is_ok() {
+            result = match cx.node.read_link(&mut link.wire, &mut bytes) {
+                Ok(Some(messages)) => reader.read(messages),
+                Ok(None) => break,
+                Err(_) => Err(Fault::Link),
+            };
+        }
+        let Effects { arrived, freed, grants, changes_grants, flow } = reader.effects;
         peers.unacked -= freed;
         // Rule "nothing at rest": acks alone do not keep a link open.
         if arrived.has_packet || arrived.frames == 0 {
-            (link.used, link.received) = (now, Some(now));
+            link.used = now;
         }
-        if let Some(lane) = lanes.get_mut(key).filter(|_| !grants.is_empty()) {
+        link.has_carried |= arrived.has_packet || freed > 0;
+        if let Some(lane) = lanes.get_mut(key) {
+            lane.silent_since = None;
             grants.iter().for_each(|&id| lane.queue.on_grant(id));
+        }
+        if let Some(flow) = flow {
+            self.on_flow_control(key.0, flow);
         }
         if let Some(carrier) = carrier.filter(|_| freed > 0 || !grants.is_empty()) {
             self.schedule_write(carrier);
         }
         match result {
-            Ok(()) => self.owe_ack(now, stream, len, arrived),
+            Ok(()) => self.owe_ack(cx, stream, len, arrived),
             Err(fault) => {
                 count(&mut cx.stats.links_malformed);
                 if let Fault::Link = fault { self.abort(cx, stream) } else { self.renew(cx, key.0) }
@@ -134,10 +141,12 @@ impl<T: Transport> Links<T> {
     }
 
     /// Schedules the ack for an input of this length, in bytes.
-    fn owe_ack(&mut self, now: Instant, stream: StreamId, len: usize, arrived: Arrived) {
+    fn owe_ack(&mut self, cx: &LinkContext<'_, T>, stream: StreamId, len: usize, arrived: Arrived) {
+        let (now, is_crowded) = (cx.now, self.is_crowded(cx));
         let shares_path = arrived.frames == 0 && len < PART_MIN && self.is_other_lane_busy(now, stream);
         let Some(link) = self.links.get_mut(&stream) else { return };
-        if link.acks.on_input(len, ack_interval(link.route), arrived, shares_path) {
+        let interval = if is_crowded { 0 } else { ack_interval(cx.config, link.route) };
+        if link.acks.on_input(len, interval, arrived, shares_path) {
             self.set_timer(now + ACK_DELAY, stream, Timer::Ack);
         } else if link.acks.is_urgent() {
             self.schedule_write(stream);
@@ -180,6 +189,8 @@ pub(super) struct Effects {
     grants: Vec<u32>,
     /// Set if a message that needs a grant has begun or ended.
     changes_grants: bool,
+    /// The last one.
+    flow: Option<PeerFlow>,
 }
 
 impl FrameReader<'_> {
@@ -189,6 +200,7 @@ impl FrameReader<'_> {
             match message.map_err(|_| Fault::Session)? {
                 LinkMessage::Ack { next } => self.effects.freed += self.outbound.on_ack(next)?,
                 LinkMessage::Probe => self.effects.arrived.has_probe = true,
+                LinkMessage::FlowControl(flow) => self.effects.flow = Some(PeerFlow::decode(flow)),
                 LinkMessage::Packet { number, age } => {
                     // A duplicate gets an ack, too.
                     self.effects.arrived.has_packet = true;
@@ -202,15 +214,12 @@ impl FrameReader<'_> {
     }
 
     fn read_records(&mut self, records: LinkMessages<'_>) -> Result<(), Fault> {
-        let mut records = records.peekable();
-        while let Some(record) = records.next() {
+        for record in records {
             match record.map_err(|_| Fault::Session)? {
                 LinkMessage::Payload(bytes) => {
-                    let mut received =
-                        Received::decode(self.from, bytes, |from, to| self.buffers.copy(&bytes[from..to]));
-                    if let Some(first) = &mut received {
-                        self.read_run(first, bytes, &mut records);
-                    }
+                    let text_of = |hash| self.inbound.schemas.get(hash);
+                    let received =
+                        Received::decode(self.from, bytes, text_of, |body| self.buffers.copy(body));
                     self.push(received);
                 }
                 LinkMessage::Chunk { id, left, bytes } => {
@@ -238,13 +247,13 @@ impl FrameReader<'_> {
         match added {
             Reassembled::Incomplete => {}
             Reassembled::Complete(message) => {
-                self.push(Received::decode(self.from, &message, |from, to| message.slice(from..to)));
+                let text_of = |hash| self.inbound.schemas.get(hash);
+                self.push(Received::decode(self.from, &message, text_of, |body| message.slice_ref(body)));
             }
             Reassembled::TooLong => {
                 count(&mut self.stats.messages_too_long);
                 // The first part contains the header, which is enough to report the loss in its place.
-                let start =
-                    Received::decode(self.from, bytes, |from, to| Bytes::copy_from_slice(&bytes[from..to]));
+                let start = Received::decode(self.from, bytes, |_| None, |_| Bytes::new());
                 let epoch = Some(self.epoch);
                 self.received.extend(start.map(|start| Received { is_too_long: true, epoch, ..start }));
             }
@@ -253,34 +262,16 @@ impl FrameReader<'_> {
         Ok(())
     }
 
-    /// Adds the messages that directly follow a published one to its run. `encoded` is that message.
-    fn read_run(&mut self, first: &mut Received, encoded: &[u8], messages: &mut Peekable<LinkMessages<'_>>) {
-        let Buffers { prefix, run, .. } = self.buffers;
-        prefix.reset(&first.header, &[&encoded[..encoded.len() - first.body.len()]]);
-        let mut room = RUN_BYTES_MAX;
-        while run.len() < RUN_MAX
-            && let Some(prefix) = prefix.advance()
-            && let Some(Ok(LinkMessage::Payload(next))) = messages.peek()
-            && let Some(body) = next.strip_prefix(prefix).filter(|body| body.len() <= room)
-        {
-            room -= body.len();
-            run.push(&[], body);
-            messages.next();
-            count(&mut self.stats.messages_received);
-        }
-        if run.len() > 0 {
-            first.run = run.finish();
-        }
-    }
-
+    #[inline]
     fn push(&mut self, received: Option<Received>) {
-        count(&mut self.stats.messages_received);
-        match received {
-            Some(received) => {
-                let Self { is_proven, age, epoch, .. } = *self;
-                self.received.push_back(Received { is_proven, age, epoch: Some(epoch), ..received });
-            }
-            None => count(&mut self.stats.headers_unknown),
+        let Some(mut received) = received else { return count(&mut self.stats.headers_unknown) };
+        if let Header::Schema { schema } = received.header {
+            return self.inbound.schemas.on_received(&mut self.buffers.schemas, schema, &received.body);
         }
+        let count =
+            if let Header::Topics { .. } = received.header { 0 } else { 1 + received.run.len() as u64 };
+        self.stats.messages_received = self.stats.messages_received.saturating_add(count);
+        (received.is_proven, received.age, received.epoch) = (self.is_proven, self.age, Some(self.epoch));
+        self.received.push_back(received);
     }
 }

@@ -2,26 +2,27 @@
 
 use alloc::vec::Vec;
 
-use bytes::Bytes;
-use swim_codec::{LinkMessage, LinkOpen};
-use swim_core::{Addr, MemberId, StreamId, Transmit};
+use swim_codec::{FrameWriter, Greeting, LinkMessage, LinkOpen};
+use swim_core::{Addr, Instant, MemberId, StreamId, Transmit};
 
-use super::lanes::{Lane, LaneKey};
+use super::first_flight::{Flight, QUEUED_MAX};
+use super::flow::Queued;
+use super::lanes::{Lane, LaneKey, Lanes};
 use super::link::{LinkState, Owed, Route, STALLED_AFTER, WriteState};
-use super::packet::Packet;
-use super::transport::{Listed, Transport};
-use super::{Deadline, LinkContext, Links, Timer};
+use super::packet::{Packet, Record};
+use super::session::Outbound;
+use super::transport::{Listed, Transport, Wire as _};
+use super::{LinkContext, Links, Timer};
+use crate::config::TalkConfig;
 use crate::dest::SendError;
-use crate::groups::Groups;
-use crate::header::{Header, Payload};
-use crate::message::Run;
-use crate::stats::{TalkStats, count};
-use crate::topic::TopicKey;
+use crate::header::Header;
+use crate::payload::Payload;
+use crate::stats::count;
+use crate::subscriptions::Stream;
+use crate::topic::TopicId;
 use crate::version::VERSION;
 
-/// Maximum number of bytes without an ack on a direct link: more than the socket buffers of both ends hold.
-const IN_FLIGHT_MAX: usize = 16 << 20;
-/// The same in a tunnel, whose relay cannot stop reading.
+/// Maximum number of bytes without an ack in a tunnel, whose relay cannot stop reading. A direct link has the window of its peer.
 const IN_TUNNEL_MAX: usize = 1 << 20;
 /// The same for all sessions together. Beyond it, each lane has one packet at a time.
 const UNACKED_MAX: usize = 128 << 20;
@@ -34,8 +35,8 @@ pub(super) enum Command {
 }
 
 /// Returns the number of bytes after which a link confirms packets at once: early enough that their sender need not pause.
-pub(super) fn ack_interval(route: Route) -> usize {
-    if route == Route::Direct { IN_FLIGHT_MAX / 16 } else { IN_TUNNEL_MAX / 4 }
+pub(super) fn ack_interval(config: &TalkConfig, route: Route) -> usize {
+    if route == Route::Direct { config.backpressure_window / 8 } else { IN_TUNNEL_MAX / 8 }
 }
 
 /// Queues.
@@ -53,23 +54,59 @@ impl<T: Transport> Links<T> {
         if carrier.is_none() && !self.may_queue(&cx, to, &payload) {
             return Err(SendError::Unreachable);
         }
-        let Some(state) = self.lanes.push(cx.now, key, payload) else {
+        if !self.lanes.push(key, payload) {
             count(&mut cx.stats.queues_full);
             return Err(SendError::Full);
-        };
-        count(&mut cx.stats.messages_sent);
-        let wants_groups = state.queue.take_groups_request(cx.now);
-        if let Some(stream) = carrier {
-            self.schedule_write(stream);
-        } else if state.search.is_none() {
-            self.peers.activate(cx.node, to);
-            self.review(&mut cx, key);
         }
-        if wants_groups {
-            // Without a response, the messages keep a common order, and a later one repeats the request.
-            let _queued = self.push(cx, to, lane, Payload::new(Header::WantGroups, Bytes::new()));
-        }
+        self.on_queued(&mut cx, key, 1);
         Ok(())
+    }
+
+    /// Queues messages without a response or their gap, for which the member has [room](Self::room).
+    pub(crate) fn push_to_stream(
+        &mut self,
+        mut cx: LinkContext<'_, T>,
+        to: MemberId,
+        stream: Stream,
+        payload: Payload,
+    ) {
+        let count = payload.count;
+        self.lanes.push_to_stream(to, stream, payload);
+        self.on_queued(&mut cx, (to, Lane::Bulk), count);
+    }
+
+    /// Queues the gap of messages that were sent before all queued ones.
+    pub(crate) fn push_ahead(
+        &mut self,
+        mut cx: LinkContext<'_, T>,
+        to: MemberId,
+        stream: Stream,
+        gap: Payload,
+    ) {
+        self.lanes.push_ahead(to, stream, gap);
+        self.on_queued(&mut cx, (to, Lane::Bulk), 1);
+    }
+
+    /// Sorts the unsent messages by this version of a member's topics. A message to one of its streams must follow.
+    pub(crate) fn sort_streams(
+        &mut self,
+        to: MemberId,
+        version: u64,
+        stream_of: impl Fn(&TopicId) -> Stream,
+    ) {
+        self.lanes.sort(to, version, stream_of);
+    }
+
+    fn on_queued(&mut self, cx: &mut LinkContext<'_, T>, key: LaneKey, count: usize) {
+        cx.stats.messages_sent = cx.stats.messages_sent.saturating_add(count as u64);
+        match self.lanes.get(key).map(|lane| (lane.carrier, lane.search.is_some())) {
+            Some((Some(stream), _)) => self.schedule_write(stream),
+            Some((None, false)) => {
+                self.peers.activate(cx.node, key.0);
+                self.review(cx, key);
+            }
+            _ => {}
+        }
     }
 
     /// Returns whether a lane without a link takes a message.
@@ -81,20 +118,6 @@ impl<T: Transport> Links<T> {
             }
             Some(_) => true,
             None => cx.node.listed(to).is_some_and(Listed::is_live),
-        }
-    }
-
-    /// Lets messages to a member overtake those to its other groups.
-    pub(crate) fn on_groups(&mut self, from: MemberId, groups: Groups) {
-        self.lanes.on_groups((from, Lane::Bulk), groups);
-        self.schedule_lane((from, Lane::Bulk));
-    }
-
-    /// Queues encoded messages on a lane with a link and [room](super::Lanes::room_on_link) for them.
-    pub(crate) fn push_run(&mut self, stats: &mut TalkStats, key: LaneKey, topic: TopicKey, run: Run) {
-        stats.messages_sent = stats.messages_sent.saturating_add(run.len() as u64);
-        if let Some(stream) = self.lanes.push_run(key, topic, run) {
-            self.schedule_write(stream);
         }
     }
 
@@ -122,16 +145,21 @@ impl<T: Transport> Links<T> {
     }
 
     /// Returns whether all messages to live members have been written. Without a link, those do not count that only
-    /// concern calls which have ended.
+    /// concern calls or flushes which have ended.
     pub(crate) fn is_idle(&self) -> bool {
         let is_moot = |payload: &Payload| {
-            matches!(payload.header, Header::Schema { .. } | Header::Cancel { .. } | Header::GivenUp { .. })
+            matches!(
+                payload.header,
+                Header::Cancel { .. }
+                    | Header::GivenUp { .. }
+                    | Header::ConfirmTopics { .. }
+                    | Header::TopicsKnown { .. }
+            )
         };
         let mut lanes =
             self.lanes.iter().filter(|(key, lane)| !lane.is_empty() && !self.peers.is_gone(key.0));
-        lanes.all(|(_, lane)| {
-            lane.carrier.is_none() && lane.queue.messages().all(|it| it.payload().is_some_and(is_moot))
-        }) && !self.links.values().any(|link| link.state.is_open() && link.write == WriteState::Writing)
+        lanes.all(|(_, lane)| lane.carrier.is_none() && lane.queue.messages().all(|it| is_moot(&it.payload)))
+            && !self.links.values().any(|link| link.state.is_open() && link.write == WriteState::Writing)
     }
 }
 
@@ -217,11 +245,17 @@ impl<T: Transport> Links<T> {
             _ => return false,
         }
         let (key, now) = (link.key(), cx.now);
+        if !link.has_current_flow {
+            return self.write_flow_control(cx, stream, buf);
+        }
         let is_over_total = self.peers.unacked >= UNACKED_MAX;
+        let wants_ack = self.is_flushing || is_over_total || self.is_crowded(cx);
+        let Some(link) = self.links.get_mut(&stream) else { return false };
         let Some(peer) = self.peers.get_mut(key.0) else { return false };
+        let max = if link.is_direct() { peer.session.flow.window } else { IN_TUNNEL_MAX };
         let (outbound, inbound) = peer.session.lane(key.1);
         let lane = self.lanes.get(key).filter(|lane| lane.carrier == Some(stream));
-        let max = if link.is_direct() { IN_FLIGHT_MAX } else { IN_TUNNEL_MAX };
+
         let has_unacked = lane.is_some() && outbound.in_flight() > 0;
         let has_packet = lane.is_some_and(|lane| {
             let has_room = outbound.in_flight() < max && !(is_over_total && has_unacked);
@@ -237,45 +271,88 @@ impl<T: Transport> Links<T> {
             return false;
         };
         let owed = link.acks.take();
-        let is_probe = owed == Owed::Probe || has_packet && (self.is_flushing || is_over_total);
+        let is_probe = owed == Owed::Probe || has_packet && wants_ack;
         let _fits = owed == Owed::Nothing || frame.push_link(LinkMessage::Ack { next: inbound.next() });
         let _fits = !is_probe || frame.push_link(LinkMessage::Probe);
         let mut added = 0;
         if has_packet {
             if !outbound.has_unwritten() {
-                let mut packet = Packet::new(T::PACKET_MAX);
-                self.lanes.fill(key, &mut packet);
-                added = packet.len();
-                outbound.push(now, packet);
+                added = add_packet(now, T::PACKET_MAX, &self.topics, &mut self.lanes, key, outbound);
             }
-            if let Some((number, age, packet)) = outbound.write(now) {
-                let age = u32::try_from(age.as_millis()).unwrap_or(u32::MAX);
-                let _fits = frame.push_link(LinkMessage::Packet { number, age });
-                packet.write(&mut frame);
-            }
+            write_packet(now, outbound, &mut frame);
             link.used = now;
         }
         frame.seal();
         self.peers.unacked += added;
         link.write = WriteState::Writing;
         if has_packet || is_probe {
-            link.pulse.on_write(now, has_unacked);
-            if !core::mem::replace(&mut link.pulse.has_timer, true) {
-                self.deadlines.insert((now + STALLED_AFTER, Deadline::Link(stream, Timer::Stalled)));
-            }
+            self.await_input(now, stream, has_unacked);
         }
         true
     }
 
-    /// Writes the first frame of an end. It has no packet, so it arrives soon also on a slow path.
+    /// Records a packet or a probe, after which silence means a stall.
+    fn await_input(&mut self, now: Instant, stream: StreamId, has_unacked: bool) {
+        let Some(link) = self.links.get_mut(&stream) else { return };
+        link.pulse.on_write(now, has_unacked);
+        if !core::mem::replace(&mut link.pulse.has_timer, true) {
+            self.set_timer(now + STALLED_AFTER, stream, Timer::Stalled);
+        }
+    }
+
+    /// Writes a frame without a packet, because the paused topics can take some kilobytes. It probes, so that a loss is noticed.
+    #[cold]
+    fn write_flow_control(
+        &mut self,
+        cx: &mut LinkContext<'_, T>,
+        stream: StreamId,
+        buf: &mut Vec<u8>,
+    ) -> bool {
+        let Some(link) = self.links.get_mut(&stream) else { return false };
+        let Some(session) = self.peers.get(link.peer).map(|peer| &peer.session) else { return false };
+        buf.clear();
+        let Some(mut frame) = cx.node.link_frame(&mut link.wire, buf) else {
+            self.abort(cx, stream);
+            return false;
+        };
+        let _fits =
+            frame.push_link(LinkMessage::FlowControl(self.pauses.next(cx.config, link.peer, session)));
+        let _fits = frame.push_link(LinkMessage::Ack { next: session.inbound(link.lane).next() });
+        let _fits = frame.push_link(LinkMessage::Probe);
+        frame.seal();
+        link.acks.take();
+        (link.write, link.has_current_flow) = (WriteState::Writing, true);
+        let has_unacked = session.outbound(link.lane).in_flight() > 0;
+        self.await_input(cx.now, stream, has_unacked);
+        true
+    }
+
+    /// Writes the first frame of an end. It is short, so it arrives soon also on a slow path.
     #[cold]
     fn write_opening(&mut self, cx: &mut LinkContext<'_, T>, stream: StreamId, buf: &mut Vec<u8>) -> bool {
         let Some(link) = self.links.get_mut(&stream) else { return false };
-        let Some(session) = self.peers.get(link.peer).map(|peer| &peer.session) else { return false };
+        let forgotten = self.peers.forgotten.of(link.peer);
+        let Some(session) = self.peers.get_mut(link.peer).map(|peer| &mut peer.session) else { return false };
         // Behind the relay, the handshake starts again.
         let beyond = if let Route::ToRelay(_) = link.route { cx.node.dial_link(link.peer) } else { None };
         let is_stranded = matches!(link.route, Route::ToRelay(_)) && beyond.is_none();
-        let greeting = session.greeting(!link.is_direct());
+        let uptime = u32::try_from(cx.node.uptime(cx.now).as_millis()).unwrap_or(u32::MAX);
+        let greeting = Greeting {
+            own: session.own(),
+            known: session.peer(),
+            forgotten,
+            uptime,
+            is_tunnel: !link.is_direct(),
+        };
+        let (key, epoch, mut added) = (link.key(), link.wire.epoch(), 0);
+        // A process whose epoch is not the listed one may be about to be replaced.
+        let may_fly = greeting.known.is_none()
+            && session.flight.is_none()
+            && cx.node.listed(key.0).is_some_and(|listed| listed.epoch == epoch)
+            && self
+                .lanes
+                .get(key)
+                .is_some_and(|lane| lane.queue.can_write() && lane.queue.usage().total() <= QUEUED_MAX);
         buf.clear();
         let Some(mut frame) = cx.node.link_frame(&mut link.wire, buf).filter(|_| !is_stranded) else {
             self.abort(cx, stream);
@@ -288,6 +365,17 @@ impl<T: Transport> Links<T> {
         } else {
             let _fits = frame.push_link(LinkMessage::Greeting(greeting));
             let _fits = frame.push_link(LinkMessage::Ack { next: session.inbound(link.lane).next() });
+            if !core::mem::replace(&mut link.has_current_flow, true) {
+                let _fits = frame
+                    .push_link(LinkMessage::FlowControl(self.pauses.next(cx.config, link.peer, session)));
+            }
+            if may_fly {
+                session.flight = Some(Flight { stream, epoch, sent: cx.now });
+                let outbound = session.lane(key.1).0;
+                // The rest of the frame is for the paused topics.
+                added = add_packet(cx.now, T::PACKET_MAX / 2, &self.topics, &mut self.lanes, key, outbound);
+                write_packet(cx.now, outbound, &mut frame);
+            }
             link.state = if link.state.is_open() {
                 LinkState::Open { has_greeted: true }
             } else {
@@ -295,7 +383,40 @@ impl<T: Transport> Links<T> {
             };
         }
         frame.seal();
+        self.peers.unacked += added;
         link.write = WriteState::Writing;
         true
+    }
+}
+
+/// Makes a packet of at most `max` bytes from the queue of a lane, and returns its size. The registers with topics that the peer lacks
+/// come first.
+#[inline]
+fn add_packet(
+    now: Instant,
+    max: usize,
+    topics: &[(u64, Payload)],
+    lanes: &mut Lanes,
+    key: LaneKey,
+    outbound: &mut Outbound,
+) -> usize {
+    let (mut packet, sent) = (Packet::new(max), outbound.topics);
+    for (version, register) in topics.iter().filter(|(version, _)| *version > sent) {
+        packet.push(Record::Whole(Queued::control(register.clone())));
+        outbound.topics = outbound.topics.max(*version);
+    }
+    lanes.fill(key, &mut outbound.schemas, &mut packet);
+    let size = packet.size();
+    outbound.push(now, packet);
+    size
+}
+
+/// Adds the next packet for the present link to a frame.
+#[inline]
+fn write_packet(now: Instant, outbound: &mut Outbound, frame: &mut FrameWriter<'_>) {
+    if let Some((number, age, packet)) = outbound.write(now) {
+        let age = u32::try_from(age.as_millis()).unwrap_or(u32::MAX);
+        let _fits = frame.push_link(LinkMessage::Packet { number, age });
+        packet.write(frame);
     }
 }

@@ -1,6 +1,6 @@
 //! The session between two processes: on each lane, a numbered sequence of packets in each direction. Links only carry it.
 //!
-//! Each process has an [end](SessionEnd) of the session, and shows it in the [`Greeting`] of each link. The two ends identify the
+//! Each process has an [end](SessionEnd) of the session, and shows it in the [greeting](swim_codec::Greeting) of each link. The two ends identify the
 //! session. A process that restarts, or that has forgotten a session, has a new end, so its peer never continues the old numbers.
 //!
 //! ```text
@@ -23,24 +23,35 @@
 //! There is no retransmission timer. TCP repairs loss, and a session resends only on a new link.
 
 use alloc::collections::VecDeque;
+use alloc::vec::Vec;
 use core::cmp::Ordering;
 use core::time::Duration;
 
-use swim_codec::{Greeting, SessionEnd};
+use bytes::Bytes;
+use swim_codec::SessionEnd;
 use swim_core::{Epoch, Instant};
 
+use super::first_flight::Flight;
 use super::flow::Queued;
+use super::flow_control::{Dropped, PeerFlow};
 use super::lanes::Lane;
 use super::packet::Packet;
 use super::reassembly::Incomplete;
+use super::schemas::SessionSchemas;
 
 #[cfg_attr(test, derive(Clone, Hash))]
 pub(super) struct Session {
     own: SessionEnd,
     /// With its epoch in its last greeting; `None` before the first.
     peer: Option<(SessionEnd, Epoch)>,
+    /// Set from the first flight until that greeting.
+    pub(super) flight: Option<Flight>,
     outbound: [Outbound; 2],
     inbound: [Inbound; 2],
+    /// What the peer accepts.
+    pub(super) flow: PeerFlow,
+    /// Of the peer's messages.
+    pub(super) dropped: Dropped,
 }
 
 /// What a greeting means for a session.
@@ -61,7 +72,15 @@ pub(super) struct OutOfOrder;
 
 impl Session {
     pub(super) fn new(own: SessionEnd) -> Self {
-        Self { own, peer: None, outbound: Default::default(), inbound: Default::default() }
+        Self {
+            own,
+            peer: None,
+            flight: None,
+            outbound: Default::default(),
+            inbound: Default::default(),
+            flow: PeerFlow::default(),
+            dropped: Dropped::default(),
+        }
     }
 
     pub(super) fn own(&self) -> SessionEnd {
@@ -73,8 +92,13 @@ impl Session {
         self.peer.map(|(_, epoch)| epoch)
     }
 
-    pub(super) fn greeting(&self, is_tunnel: bool) -> Greeting {
-        Greeting { own: self.own, known: self.peer.map(|(end, _)| end), is_tunnel }
+    /// Returns the epoch of the process that the packets were sent to.
+    pub(super) fn addressee(&self) -> Option<Epoch> {
+        self.epoch().or(self.flight.map(|flight| flight.epoch))
+    }
+
+    pub(super) fn peer(&self) -> Option<SessionEnd> {
+        self.peer.map(|(end, _)| end)
     }
 
     /// Judges the end of a peer in this epoch. `is_linked` is set if the present peer has an open link.
@@ -98,6 +122,7 @@ impl Session {
 
     /// Records the end of a peer whose greeting [continues](Meeting::Continues) the session.
     pub(super) fn meet(&mut self, end: SessionEnd, epoch: Epoch) {
+        self.flight = None;
         self.peer = Some((end, self.epoch().map_or(epoch, |known| known.max(epoch))));
     }
 
@@ -147,6 +172,9 @@ pub(super) struct Outbound {
     first: u64,
     /// How many of them the present link has written, and their length.
     written: (usize, usize),
+    pub(super) schemas: SessionSchemas,
+    /// Version up to which the registers with this member's topics were sent.
+    pub(super) topics: u64,
 }
 
 impl Outbound {
@@ -169,9 +197,14 @@ impl Outbound {
         self.unacked.iter().flat_map(|(_, packet)| packet.messages())
     }
 
+    /// Returns the packets without an ack, and their numbers.
+    pub(super) fn packets(&self) -> impl Iterator<Item = (u64, &Packet)> {
+        (self.first..).zip(self.unacked.iter().map(|(_, packet)| packet))
+    }
+
     /// Rule "number late": adds a packet that is written now.
     pub(super) fn push(&mut self, now: Instant, packet: Packet) {
-        self.len += packet.len();
+        self.len += packet.size();
         self.unacked.push_back((now, packet));
     }
 
@@ -179,7 +212,7 @@ impl Outbound {
     pub(super) fn write(&mut self, now: Instant) -> Option<(u64, Duration, &Packet)> {
         let (count, len) = self.written;
         let (since, packet) = self.unacked.get(count)?;
-        self.written = (count + 1, len + packet.len());
+        self.written = (count + 1, len + packet.size());
         Some((self.first + count as u64, now.since(*since), packet))
     }
 
@@ -194,7 +227,7 @@ impl Outbound {
         if count > self.unacked.len() {
             return Err(OutOfOrder);
         }
-        let freed: usize = self.unacked.drain(..count).map(|(_, packet)| packet.len()).sum();
+        let freed: usize = self.unacked.drain(..count).map(|(_, packet)| packet.size()).sum();
         self.first += count as u64;
         self.len -= freed;
         self.written = (self.written.0.saturating_sub(count), self.written.1.saturating_sub(freed));
@@ -209,6 +242,9 @@ pub(super) struct Inbound {
     next: u64,
     /// They continue on the next link.
     pub(super) incomplete: Incomplete,
+    /// The gaps of a [farewell](super::farewell), with the numbers of their packets.
+    pub(super) farewell: Vec<(u64, Bytes)>,
+    pub(super) schemas: SessionSchemas,
 }
 
 impl Inbound {

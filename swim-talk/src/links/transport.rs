@@ -29,6 +29,7 @@ pub(crate) trait Transport {
     fn random(&mut self) -> u64;
     /// Returns a number that no other process of this member gets.
     fn draw_run(&mut self) -> u64;
+    fn uptime(&self, now: Instant) -> Duration;
     fn round_trip(&self, member: MemberId) -> Option<Duration>;
     fn listed(&self, member: MemberId) -> Option<Listed>;
     /// Returns the other members that can relay.
@@ -94,6 +95,10 @@ impl Transport for Node {
     fn draw_run(&mut self) -> u64 {
         // With the epoch, because a custom loop may pass the same seed at each start.
         NodeInternals::random(self) ^ mix(self.local().epoch().get())
+    }
+
+    fn uptime(&self, now: Instant) -> Duration {
+        now.since(NodeInternals::started(self))
     }
 
     fn round_trip(&self, member: MemberId) -> Option<Duration> {

@@ -26,11 +26,13 @@ use swim_core::internal::NodeInternals as _;
 use swim_core::{Instant, MemberId, Name};
 
 use crate::context::{Context, Ready};
-use crate::header::{LOCK_TOPIC as TOPIC, Payload, SeqNo};
+use crate::header::Header;
 use crate::links::{Lane, lane_for};
 use crate::message::RequestId;
+use crate::payload::Payload;
 use crate::stats::count;
-use crate::subscriptions::{Usage, has_topic};
+use crate::subscriptions::has_topic;
+use crate::topic::TopicId;
 
 mod holder;
 mod holders;
@@ -50,6 +52,8 @@ pub use self::types::{ClaimId, ClaimState, LockError, LockInfo, LockSettings, Lo
 use self::voter::{Setup, Voter};
 use self::wire::{CLAIM_BYTES, CLAIMS_MAX, Envelope, Message, QUEUED_MAX};
 
+/// Shows who votes. No message has it.
+const TOPIC: TopicId = TopicId::new("talk/locks", "1");
 /// Minimum time between two warnings about other settings.
 const MISMATCH_INTERVAL: Duration = Duration::from_secs(60);
 /// Time that the voters get to respond to a claim, whatever its timeout, besides [`RESPONSE_ROUND_TRIPS`]. TCP repeats a lost SYN
@@ -120,9 +124,7 @@ impl Locks {
         let voters: Vec<_> = settings.voters().iter().map(|name| (name.id(), true)).collect();
         let index = voters.iter().position(|&(voter, _)| voter == cx.id);
         if index.is_some() {
-            // The topic only shows who votes. Its messages pass no inbox.
-            let usage = Usage { backpressure: false, serves: false };
-            cx.subscriptions.add(&mut cx.node, cx.now, TOPIC.raw(), usage).map_err(LockError::Register)?;
+            cx.announce(TOPIC).map_err(LockError::Register)?;
         }
         let run = cx.node.random();
         let lease = settings.lease();
@@ -514,7 +516,7 @@ impl Locks {
 fn send_encoded(cx: &mut Context, to: MemberId, body: Bytes) {
     let lane = lane_for(body.len());
     // Requests are repeated, and a voter that stays silent is reported.
-    let _sent = cx.send(to, lane, Payload::to_subscribers(TOPIC.raw(), &[], SeqNo::default(), body));
+    let _sent = cx.send(to, lane, Payload::new(Header::Lock, body));
 }
 
 fn name_of(cx: &Context, member: MemberId) -> String {

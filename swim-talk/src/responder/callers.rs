@@ -19,9 +19,10 @@ use swim_core::{Instant, MemberId};
 
 use super::{Responder, TIMEOUT_MAX};
 use crate::context::{Context, Ready};
-use crate::header::{Header, LateBinding, Payload};
+use crate::header::{Header, LateBinding};
 use crate::inbox::InboxQueue;
 use crate::links::Lane;
+use crate::payload::Payload;
 use crate::requests::OpenRequest;
 use crate::stats::count;
 use crate::topic::TopicKey;
@@ -154,7 +155,7 @@ impl Responder {
         terms: LateBinding,
     ) {
         if cx.inboxes.get_mut(inbox).is_some_and(|queue| terms.exhausts < queue.slots_per_member()) {
-            self.callers.add(cx, inbox, caller, terms.patience, Instant::ZERO);
+            self.callers.add(cx, inbox, caller, terms.patience(), Instant::ZERO);
         }
     }
 
@@ -214,7 +215,7 @@ impl Responder {
             if received + patience > now {
                 self.callers.check_by((received + patience).max(now + CHECK_INTERVAL));
             } else if cx.inboxes.get_mut(request.inbox).is_some_and(is_busy) {
-                let caller = (request.peer, request.topic.raw());
+                let caller = (request.from, request.topic.raw());
                 overdue.push((id, request.inbox, caller, call, patience, request.deadline));
             } else {
                 // A slot is free, and the program is only late.
@@ -277,7 +278,7 @@ impl Responder {
         let next = queue.first_request(&self.requests).and_then(|id| Some((id, self.requests.get(id)?)));
         // The request that this caller has sent ahead keeps its place, and so does one that cannot be returned in its turn.
         let is_behind = next.is_some_and(|(id, next)| match next.patience {
-            Some(_) => next.peer == first.caller.0,
+            Some(_) => next.from == first.caller.0,
             None => id < first.since && ended.patience.is_some(),
         });
         // An offered request goes to the front of the queue, so a told job would never start while callers wait.
@@ -287,7 +288,7 @@ impl Responder {
             return;
         }
         let keeps_slot = cx.now.since(queue.last_start()) > first.patience;
-        let (caller, total) = ((ended.peer, ended.topic.raw()), queue.slots_per_member());
+        let (caller, total) = ((ended.from, ended.topic.raw()), queue.slots_per_member());
         if let Some(patience) = ended.patience
             && cx.now.since(ended.received) > patience / 2
             && caller != first.caller

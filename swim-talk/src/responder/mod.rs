@@ -15,28 +15,26 @@ use swim_core::{Instant, MemberId};
 
 use self::callers::Callers;
 use crate::call_error::{CallError, CallErrorKind};
-use crate::context::{Compatibility, Context, Discard, Ready};
+use crate::context::{Context, Discard, Ready};
 use crate::deadline::earliest;
 use crate::dest::SendError;
-use crate::header::{Cargo, Header, Payload, Received, STORE_TOPIC};
+use crate::header::{Ask, Header, LateBinding};
 use crate::links::{Lane, lane_for};
-use crate::message::{Delivery, InboxId, Loss, Message, RequestId, TraceContext};
+use crate::message::{Delivery, InboxId, Loss, Message, RequestId};
 use crate::parts::{SentParts, part_size};
+use crate::payload::{Cargo, Payload, Received};
 use crate::requests::{Attachment, OpenRequest, Requests};
 use crate::stats::count;
-use crate::topic::{TopicId, TopicKey};
+use crate::subject::Subject;
+use crate::topic::TopicKey;
 
 mod callers;
 
 /// Messages of `Busy` errors.
 const OVERLOADED: &str = "its queue is full";
 const LEAVING: &str = "it is leaving the cluster";
-const MISSED: &str =
-    "the inbox or the sender's queue was full, one of the two was declared dead, or they were too long";
 /// Maximum time for which a request is stored, whatever the caller specifies.
 const TIMEOUT_MAX: Duration = Duration::from_secs(3_600);
-/// Maximum number of traces whose requests have not been received.
-const TRACES_MAX: usize = 1_024;
 
 /// A response to a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -56,8 +54,6 @@ pub enum RawResponse {
 pub(crate) struct Responder {
     requests: Requests,
     callers: Callers,
-    /// Traces that were received ahead of their requests.
-    traces: BTreeMap<(MemberId, u32), TraceContext>,
     /// Parts that wait for room in a queue.
     waiting: VecDeque<Ready>,
     /// Whole responses that wait for room in a queue, by caller, lane, topic and request. Their requests stay active, so
@@ -69,54 +65,33 @@ pub(crate) struct Responder {
     last_reported: Option<u64>,
 }
 
-budgets!(Responder {
-    returns: [requests, callers, traces, waiting, unsent, abandoned],
-    stays: [last_reported]
-});
+budgets!(Responder { returns: [requests, callers, waiting, unsent, abandoned], stays: [last_reported] });
 
 /// The program's side.
 impl Responder {
     pub(crate) fn next_delivery(&mut self, cx: &mut Context, inbox: InboxId) -> Option<Delivery> {
-        let mut delivery = match cx.schemas.take_held(inbox.0) {
-            Some(message) => Delivery::Message(message),
-            None => {
-                let queue = cx.inboxes.get_mut(inbox.0)?;
-                let is_job = queue.is_job_next() == Some(true);
-                let delivery = queue.next(cx.now, &mut self.requests);
-                cx.report_due_reads(inbox.0);
-                match delivery? {
-                    Delivery::Message(message) if is_job => self.run_message(cx, inbox.0, message),
-                    delivery => delivery,
-                }
-            }
+        let queue = cx.inboxes.get_mut(inbox.0)?;
+        let runs_messages = queue.runs_messages();
+        let delivery = queue.next(cx.now, &mut self.requests);
+        cx.on_read(inbox.0);
+        let mut delivery = match delivery? {
+            Delivery::Message(message) if runs_messages => self.run_message(cx, inbox.0, message),
+            delivery => delivery,
         };
-        // The store repairs its own losses.
-        if let Delivery::Lost(Loss::Missed { from, count, .. }) = delivery
-            && cx.inboxes.get_mut(inbox.0).is_some_and(|queue| !queue.is_of(STORE_TOPIC))
-        {
-            cx.discard(Discard::Missed(inbox.0), from, count, &MISSED);
-        }
         let Delivery::Message(message) = &mut delivery else { return Some(delivery) };
-        match cx.check_schema(inbox.0, message) {
-            Compatibility::Compatible => Some(delivery),
-            Compatibility::Unknown => {
-                cx.schemas.held.insert(inbox.0, message.clone());
-                None
-            }
-            Compatibility::Incompatible(why) => {
-                if let Some(request) = message.request {
-                    let error = CallError::new(CallErrorKind::CodecError, &why.to_string());
-                    let _answered = self.answer(cx, request.id, RawResponse::Error(error));
-                } else {
-                    cx.discard(Discard::Unreadable(inbox.0), message.from, 1, &why);
-                }
-                Some(Delivery::Lost(Loss::Unreadable {
-                    from: message.from,
-                    topic: message.topic,
-                    error: why,
-                }))
-            }
+        let Err(error) = cx.check_schema(inbox.0, message) else { return Some(delivery) };
+        if let Some(request) = message.request {
+            let error = CallError::new(CallErrorKind::CodecError, &error.to_string());
+            let _answered = self.answer(cx, request.id, RawResponse::Error(error));
+        } else {
+            cx.discard(Discard::Unreadable(inbox.0), message.from, 1, &error);
         }
+        Some(Delivery::Lost(Loss::Unreadable {
+            from: message.from,
+            topic: message.topic,
+            topic_name: message.topic_name.take(),
+            error,
+        }))
     }
 
     /// Turns a message into a request whose response is dropped. A request stays as it is.
@@ -130,7 +105,7 @@ impl Responder {
         let open = OpenRequest {
             from,
             is_proven,
-            peer: from,
+
             call: None,
             topic,
             schema,
@@ -163,7 +138,6 @@ impl Responder {
         let is_last = !matches!(answer, RawResponse::Part(_));
         let Some(&OpenRequest {
             from,
-            peer,
             call,
             inbox,
             ref topic,
@@ -221,11 +195,12 @@ impl Responder {
             RawResponse::Error(error) => Payload::error(call, &error),
         };
         let payload = payload.on_topic(topic);
-        let payload = if Some(inbox) == cx.served_while_leaving { payload.into_control() } else { payload };
+        let payload =
+            if Some(inbox) == cx.served_while_leaving { payload.with_cargo(Cargo::Control) } else { payload };
         let size = part_size(&payload.body);
         // Parts stay on one lane, so that none overtakes another.
         let lane = if is_in_parts { Lane::Bulk } else { lane_for(payload.size()) };
-        let sent = cx.check_length(&payload.body).and_then(|()| cx.send(peer, lane, payload.clone()));
+        let sent = cx.check_length(&payload.body).and_then(|()| cx.send(from, lane, payload.clone()));
         match sent {
             Ok(()) if !is_last => {
                 if let Some(request) = self.requests.get_mut(request.0) {
@@ -235,7 +210,7 @@ impl Responder {
             Err(SendError::Full) if !is_in_parts => {
                 if let Some(open) = self.requests.get_mut(request.0) {
                     open.has_response = true;
-                    self.unsent.insert((peer, lane, topic, request.0), payload);
+                    self.unsent.insert((from, lane, topic, request.0), payload);
                 }
                 return Ok(());
             }
@@ -284,7 +259,7 @@ impl Responder {
         if let (Some(request), Err(error)) = (self.end_request(cx, id), sent)
             && let Some(call) = request.call
         {
-            let _sent = cx.send(request.peer, Lane::Quick, Payload::error(call, &CallError::unsent(&error)));
+            let _sent = cx.send(request.from, Lane::Quick, Payload::error(call, &CallError::unsent(&error)));
         }
     }
 
@@ -315,9 +290,6 @@ impl Responder {
 
     /// Rejects the requests of a closed inbox that were not delivered.
     pub(crate) fn on_inbox_closed(&mut self, cx: &mut Context, inbox: InboxId) {
-        if let Some(request) = cx.schemas.take_held(inbox.0).and_then(|held| held.request) {
-            let _answered = self.answer(cx, request.id, RawResponse::Error(CallErrorKind::NoHandler.into()));
-        }
         for (peer, call) in self.end_queued(cx, |other| other == inbox.0) {
             reject(cx, peer, call, &CallErrorKind::NoHandler.into());
         }
@@ -358,7 +330,7 @@ impl Responder {
         let ids: Vec<u64> = queued.map(|(id, _)| id).collect();
         let ended = ids.into_iter().filter_map(|id| self.end_request(cx, id));
         let awaited = ended.filter(|request| request.attachment != Attachment::Detached);
-        awaited.filter_map(|request| Some((request.peer, request.call?))).collect()
+        awaited.filter_map(|request| Some((request.from, request.call?))).collect()
     }
 
     pub(crate) fn is_open(&self, request: RequestId) -> bool {
@@ -381,9 +353,7 @@ impl Responder {
 
     pub(crate) fn has_backlog(&self, cx: &mut Context, InboxId(inbox): InboxId) -> bool {
         let Some(queue) = cx.inboxes.get_mut(inbox) else { return false };
-        queue.count_jobs() > 0
-            || queue.first_request(&self.requests).is_some()
-            || cx.schemas.held.contains_key(&inbox)
+        queue.count_jobs() > 0 || queue.first_request(&self.requests).is_some()
     }
 
     /// Returns the caller of each response that waits for room in a queue.
@@ -404,88 +374,80 @@ impl Responder {
 
 /// The callers' side.
 impl Responder {
-    pub(crate) fn on_request(
-        &mut self,
-        cx: &mut Context,
-        received: &Received,
-        call: u32,
-        topic: TopicKey,
-        timeout: Duration,
-        acks: bool,
-    ) {
-        let Received { from, is_proven, peer, .. } = *received;
-        let trace = self.traces.remove(&(peer, call));
+    pub(crate) fn on_request(&mut self, cx: &mut Context, received: Received, ask: Ask) {
+        let Received {
+            from,
+            is_proven,
+            age,
+            subject: Some(Subject { topic: subject, schema, .. }),
+            body,
+            ..
+        } = received
+        else {
+            return violated!("a request has a subject");
+        };
+        let Ask { call, topic, late: terms, trace, .. } = ask;
         // Its caller has given up while it waited for a link.
-        let Some(timeout) = timeout.checked_sub(received.age) else { return };
+        let Some(timeout) = Duration::from_millis(ask.timeout.into()).checked_sub(age) else { return };
         let busy = |why| CallError::new(CallErrorKind::Busy, why);
-        let inbox = cx.inboxes.serving(core::iter::once(topic).chain(received.parents()));
+        let inbox = cx.inboxes.serving(&subject);
         if !cx.is_running() && (inbox.is_none() || inbox != cx.served_while_leaving) {
-            return reject(cx, peer, call, &busy(LEAVING));
+            return reject(cx, from, call, &busy(LEAVING));
         }
-        let Some(inbox) = inbox else { return reject(cx, peer, call, &CallErrorKind::NoHandler.into()) };
-        if !self.requests.has_room(peer, inbox, call) {
-            return reject(cx, peer, call, &busy(OVERLOADED));
+        let Some(inbox) = inbox else { return reject(cx, from, call, &CallErrorKind::NoHandler.into()) };
+        if !self.requests.has_room(from, inbox, call) {
+            return reject(cx, from, call, &busy(OVERLOADED));
         }
-        let terms = received.late_binding();
-        let caller = (peer, topic);
+
+        let caller = (from, topic);
         let was_offered = terms.is_some() && self.callers.end_offers(cx, inbox, |to, _| to == caller);
         let (now, id) = (cx.now, cx.next_id());
         let deadline = now + timeout.min(TIMEOUT_MAX);
         if let Some(terms) = terms
-            && self.returns_at_once(cx, inbox, caller, terms.patience, deadline)
-            && self.send_back(cx, inbox, caller, call, terms.patience, deadline)
+            && self.returns_at_once(cx, inbox, caller, terms.patience(), deadline)
+            && self.send_back(cx, inbox, caller, call, terms.patience(), deadline)
         {
             return self.offer_free_slots(cx, inbox);
         }
         let Some(queue) = cx.inboxes.get_mut(inbox) else { return violated!("a serving inbox is open") };
         let has_slot = queue.has_slot();
         // A caller that has waited in the line keeps its place.
-        let Some(is_awaited) = queue.push_request(id, received.body.len(), was_offered) else {
-            return reject(cx, peer, call, &busy(OVERLOADED));
+        let Some(is_awaited) = queue.push_request(id, body.len(), was_offered) else {
+            return reject(cx, from, call, &busy(OVERLOADED));
         };
         if let Some(terms) = terms {
             self.on_late_request(cx, inbox, caller, terms);
             if !has_slot {
-                self.callers.check_by(now + terms.patience);
+                self.callers.check_by(now + terms.patience());
             }
         }
-        let schema = received.schema(topic);
-        cx.request_schema(from, schema.as_ref());
+
         let request = OpenRequest {
             from,
             is_proven,
-            peer,
             call: Some(call),
-            topic: TopicId::received(topic, received.parents()),
+            topic: if ask.accepts_any_format { subject.with_any_format() } else { subject },
             schema,
-            body: received.body.clone(),
+            body,
             received: now,
             deadline,
             trace,
             inbox,
             is_active: false,
             has_response: false,
-            parts: SentParts::default(),
-            patience: terms.map(|terms| terms.patience),
-            attachment: if received.runs_to_end() { Attachment::Detachable } else { Attachment::Attached },
+            parts: SentParts::new(ask.in_parts),
+            patience: terms.map(LateBinding::patience),
+            attachment: if ask.runs_to_end { Attachment::Detachable } else { Attachment::Attached },
         };
         self.requests.add(id, request);
         self.offer_free_slots(cx, inbox);
         if is_awaited {
             cx.ready.push(Ready::Inbox(inbox));
         }
-        if acks {
+        if ask.acks {
             let ack = Payload::new(Header::Ack { call }, Bytes::new()).on_topic(topic);
-            let _sent = cx.send(peer, Lane::Quick, ack);
+            let _sent = cx.send(from, Lane::Quick, ack);
         }
-    }
-
-    /// Stores the trace of a request that follows.
-    pub(crate) fn on_trace(&mut self, peer: MemberId, call: u32, trace: TraceContext) {
-        if self.traces.len() >= TRACES_MAX {
-            self.traces.clear();
-        }
-        self.traces.insert((peer, call), trace);
     }
 
     /// Updates the number of bytes that a caller accepts in all.
@@ -497,15 +459,15 @@ impl Responder {
         }
     }
 
-    /// Cancels a request of a member, and its replies that are not sent yet. Returns `false` if it is unknown.
-    pub(crate) fn on_cancel(&mut self, cx: &mut Context, peer: MemberId, call: u32) -> bool {
+    /// Cancels a request of a member, and its replies that are not sent yet.
+    pub(crate) fn on_cancel(&mut self, cx: &mut Context, peer: MemberId, call: u32) {
         if cx.links.withdraw_replies(peer, call) {
             // That makes room without a frame, which would wake them.
             cx.ready.extend(self.waiting.drain(..));
         }
-        let Some(id) = self.requests.find(peer, call) else { return false };
-        self.cancel_request(cx, id);
-        true
+        if let Some(id) = self.requests.find(peer, call) {
+            self.cancel_request(cx, id);
+        }
     }
 
     /// Cancels or detaches the requests of a member that is gone, or whose session has ended. Returns its numbers of them.
@@ -572,7 +534,7 @@ impl Responder {
         }
         if request.has_response {
             for lane in Lane::ALL {
-                self.unsent.remove(&(request.peer, lane, request.topic.raw(), id));
+                self.unsent.remove(&(request.from, lane, request.topic.raw(), id));
             }
         }
         Some(request)
@@ -597,7 +559,7 @@ impl Responder {
 
 fn reject(cx: &mut Context, to: MemberId, call: u32, why: &CallError) {
     count(&mut cx.stats.requests_refused);
-    let _sent = cx.send(to, Lane::Quick, Payload::error(call, why).into_control());
+    let _sent = cx.send(to, Lane::Quick, Payload::error(call, why).with_cargo(Cargo::Control));
 }
 
 /// The error when answering a request.

@@ -22,7 +22,6 @@ use core::fmt::{self, Write};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use crate::owners::mix;
 use crate::sha256::first_bits;
 
 mod cache;
@@ -42,7 +41,7 @@ pub(crate) use self::observers::find_non_finite;
 use self::parse::NESTING_MAX;
 pub(crate) use self::parse::Parts;
 pub use self::sender::SenderSchema;
-pub(crate) use self::sender::ShapeId;
+pub(crate) use self::sender::{SchemaText, ShapeId};
 use self::trace::{Findings, Graph, Kind, Node};
 
 /// Maximum length of a schema, in bytes.
@@ -346,17 +345,6 @@ impl SchemaHash {
     pub(crate) fn of(text: &str) -> Self {
         Self((first_bits(text.as_bytes(), text.len(), b"form") >> 32) as u32)
     }
-
-    /// Returns the id that is sent with the parent topics of a message.
-    pub(crate) fn to_id(self, topic: u64) -> u64 {
-        u64::from(self.0) << 32 | mix(!topic ^ u64::from(self.0)) >> 32
-    }
-
-    /// Finds the hash among the ids of a message.
-    pub(crate) fn find(topic: u64, mut ids: impl Iterator<Item = u64>) -> Option<Self> {
-        let hash = |beside: u64| Self((beside >> 32) as u32);
-        ids.find(|&beside| hash(beside).to_id(topic) == beside).map(hash)
-    }
 }
 
 #[cfg(test)]
@@ -366,13 +354,5 @@ mod tests {
     #[test]
     fn serde_derive_still_uses_the_names_that_a_trace_looks_for() {
         assert!(Schema::recognizes_derived_types(), "adapt `is_derived` and `is_derived_identifier`");
-    }
-
-    #[test]
-    fn a_hash_is_found_only_among_the_ids_of_its_topic() {
-        let hash = SchemaHash::of("u8");
-        assert_eq!(SchemaHash::find(7, [1, 2, hash.to_id(7), 3].into_iter()), Some(hash));
-        assert_eq!(SchemaHash::find(8, [1, 2, hash.to_id(7), 3].into_iter()), None);
-        assert_eq!(SchemaHash::find(0, [0, 0].into_iter()), None);
     }
 }

@@ -4,6 +4,8 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::fmt;
 
+use serde::{Deserialize, Serialize};
+
 use super::parse::Parts;
 use super::shape::{HASH_BITS, ShapeHash};
 use super::{Schema, SchemaHash};
@@ -16,11 +18,37 @@ const HASH_MASK: u32 = (1 << HASH_BITS) - 1;
 #[derive(Clone, PartialEq, Eq)]
 pub struct SenderSchema {
     pub(crate) hash: SchemaHash,
+    pub(crate) text: SchemaText,
     /// `None` from a sender that checks no shapes, such as a program that encodes its values itself.
-    pub(super) shape: Option<ShapeId>,
+    pub(crate) shape: Option<ShapeId>,
     /// Set at the delivery, unless the comparison of the schemas has covered all values.
     pub(super) check: Option<Check>,
 }
+
+/// The text of a schema. It stays with each value, so no reader depends on the sender to get it.
+#[derive(Clone)]
+pub(crate) enum SchemaText {
+    Own(&'static Schema),
+    /// Empty if it was not sent correctly. That is compatible with no type.
+    Remote(Arc<str>),
+}
+
+impl SchemaText {
+    pub(crate) fn as_str(&self) -> &str {
+        match self {
+            Self::Own(schema) => schema.text(),
+            Self::Remote(text) => text,
+        }
+    }
+}
+
+impl PartialEq for SchemaText {
+    fn eq(&self, other: &Self) -> bool {
+        self.as_str() == other.as_str()
+    }
+}
+
+impl Eq for SchemaText {}
 
 /// The schemas with which a value is checked.
 #[derive(Clone, PartialEq, Eq)]
@@ -31,11 +59,8 @@ pub(super) struct Check {
 }
 
 impl SenderSchema {
-    /// Finds it among the ids of a message.
-    pub(crate) fn find(topic: u64, mut ids: impl Iterator<Item = u64>) -> Option<Self> {
-        let hash = SchemaHash::find(topic, &mut ids)?;
-        // Only behind the schema, because the id of a parent topic can be any number.
-        Some(Self { hash, shape: ids.find_map(ShapeId::from_id), check: None })
+    pub(crate) fn new(hash: SchemaHash, text: SchemaText, shape: Option<ShapeId>) -> Self {
+        Self { hash, text, shape, check: None }
     }
 
     /// Returns whether two messages have the same schema and shape.
@@ -68,13 +93,11 @@ impl fmt::Debug for SenderSchema {
     }
 }
 
-/// The id that follows that of a schema: a tag with three flags, and the hashes of the shape.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) struct ShapeId(u64);
+/// The shape of a value: a byte with flags, and two hashes.
+#[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct ShapeId(#[serde(with = "postcard::fixint::be")] u64);
 
 impl ShapeId {
-    /// This and the next four bytes do not occur in UTF-8, so no piece of the name of a topic begins with them.
-    const TAG: u8 = 0xf8;
     /// The schema describes the value exactly, so there are no hashes.
     const EXACT: u8 = 1;
     /// The schema describes each response exactly, so none has a trailer.
@@ -85,36 +108,27 @@ impl ShapeId {
     /// Creates the id for a value of a schema. `hash` is `None` if that describes the value exactly.
     pub(super) fn new(schema: &Schema, hash: Option<ShapeHash>) -> Self {
         let flag = |is_set, flag| if is_set { flag } else { 0 };
-        let tag = Self::TAG
-            | flag(hash.is_none(), Self::EXACT)
+        let flags = flag(hash.is_none(), Self::EXACT)
             | flag(schema.response.is_exact && !schema.hides_names, Self::EXACT_RESPONSE)
             | flag(schema.hides_names, Self::HIDES_NAMES);
         let hashes = hash.map_or(0, |hash| u64::from(hash.current) << HASH_BITS | u64::from(hash.former));
-        Self(u64::from(tag) << (2 * HASH_BITS) | hashes)
+        Self(u64::from(flags) << (2 * HASH_BITS) | hashes)
     }
 
-    pub(crate) fn from_id(id: u64) -> Option<Self> {
-        (Self::TAG..=Self::TAG | Self::HIDES_NAMES).contains(&Self(id).tag()).then_some(Self(id))
-    }
-
-    pub(crate) fn to_id(self) -> u64 {
-        self.0
-    }
-
-    fn tag(self) -> u8 {
+    fn flags(self) -> u8 {
         self.0.to_be_bytes()[0]
     }
 
     fn is_exact(self) -> bool {
-        self.tag() & Self::EXACT != 0
+        self.flags() & Self::EXACT != 0
     }
 
     pub(super) fn has_exact_response(self) -> bool {
-        self.tag() & Self::EXACT_RESPONSE != 0
+        self.flags() & Self::EXACT_RESPONSE != 0
     }
 
     pub(super) fn hides_names(self) -> bool {
-        self.tag() & Self::HIDES_NAMES != 0
+        self.flags() & Self::HIDES_NAMES != 0
     }
 
     /// Returns `None` if the schema describes the value exactly.
@@ -128,7 +142,7 @@ impl ShapeId {
 /// Flag in the word of a trailer: the former hash precedes it.
 const HAS_FORMER: u32 = 1 << 31;
 
-/// Appends the hashes to a response, whose header has no ids.
+/// Appends the hashes to a response, whose header has no shape.
 pub(super) fn append_trailer(bytes: &mut Vec<u8>, hash: ShapeHash) {
     let mut word = hash.current;
     if hash.former != hash.current {

@@ -332,7 +332,7 @@ impl Fetcher {
             return;
         }
         // Any bytes count as progress: the next part may wait behind other messages.
-        let progress = cx.links.last_received(|(peer, _)| peer == call.to).unwrap_or_default();
+        let progress = cx.links.last_progress(call.to).unwrap_or_default();
         call.stalls_at = (progress + STALLED).min(call.last_part + PART_TIMEOUT);
         if call.stalls_at <= cx.now {
             calls.cancel(cx, call.id.0);

@@ -25,11 +25,11 @@ use swim_core::{Epoch, Instant, MemberId, Name, RegisterError, State};
 use crate::calls::Calls;
 use crate::context::{Context, Moment};
 use crate::deadline::earliest;
-use crate::header::{Intent, STORE_TOPIC as TOPIC};
+use crate::header::{Header, STORE_TOPIC as TOPIC};
 use crate::inbox::SubscribeOptions;
 use crate::message::{Delivery, InboxId};
 use crate::owners::mix;
-use crate::publish::Publisher;
+use crate::payload::Payload;
 use crate::responder::Responder;
 use crate::stats::count;
 use crate::store::carriers::Received;
@@ -83,7 +83,7 @@ const RECENT_WRITE: Duration = Duration::from_secs(60);
 /// Parts of messaging that the store uses.
 pub(crate) struct Services<'a> {
     pub(crate) cx: &'a mut Context,
-    pub(crate) publisher: &'a mut Publisher,
+
     pub(crate) calls: &'a mut Calls,
     pub(crate) responder: &'a mut Responder,
 }
@@ -146,7 +146,7 @@ impl Store {
     ) -> Result<Self, StoreError> {
         // It is read at once, so it needs no limits.
         let options = SubscribeOptions::new().max_bytes(usize::MAX).max_messages(usize::MAX);
-        let inbox = cx.open_inbox(&[TOPIC], options).map_err(StoreError::Register)?;
+        let inbox = cx.open_inbox(&[(TOPIC, "")], options).map_err(StoreError::Register)?;
         let own = Replica::new(cx.node.random());
         let mut store = Self {
             inbox: InboxId(inbox),
@@ -165,10 +165,7 @@ impl Store {
         let opened =
             store.write(cx, initial).and_then(|()| store.publish_number(cx).map_err(StoreError::Register));
         if let Err(error) = opened {
-            let (topics, usage) = cx.inboxes.close(inbox);
-            for topic in topics {
-                cx.subscriptions.remove(&mut cx.node, cx.now, topic.raw(), usage);
-            }
+            cx.close_inbox(inbox);
             return Err(error);
         }
         cx.served_while_leaving = Some(inbox);
@@ -369,7 +366,6 @@ impl Store {
             }
         }
         while let Some(delivery) = services.responder.next_delivery(services.cx, self.inbox) {
-            // After missed messages, the register or an offer shows what to fetch.
             if let Delivery::Message(message) = delivery {
                 let received = Received::from_message(services.cx, &message);
                 self.handle(services.cx, received);
@@ -424,7 +420,7 @@ impl Store {
 
     /// Sends the changes of this member to the others.
     fn publish(&mut self, services: &mut Services<'_>) {
-        let Services { cx, publisher, .. } = services;
+        let cx = &mut *services.cx;
         let Some(own) = self.copies.get(cx.id) else {
             return violated!("an open store has the values of this member");
         };
@@ -435,7 +431,9 @@ impl Store {
             let provenance = Provenance { epoch: RunEpoch::new(cx.node.local().epoch().get()), age: None };
             let body = Part::encode(cx.now, (cx.id, None, provenance), (from, to), true, &changes);
             // Members that it does not reach learn of the changes from the register.
-            let _sent = publisher.publish(cx, &TOPIC, "", Intent::Publish, body);
+            let mut holders = cx.receivers_where(&TOPIC, &|_| true);
+            holders.retain(|&holder| holder != cx.id);
+            let _unsent = cx.fan_out((cx.id, 0), holders, &Payload::new(Header::StoreUpdate, body));
             self.unpublished.sent = own.version.number;
             self.unpublished.next = cx.now + BATCH;
         }

@@ -15,7 +15,8 @@ use swim_core::internal::NodeInternals as _;
 use swim_core::{Instant, MemberId};
 
 use crate::context::Context;
-use crate::header::{Header, Payload};
+use crate::header::Header;
+use crate::payload::Payload;
 use crate::store::copies::Copies;
 use crate::store::fetch::random_holder;
 use crate::store::is_due;
@@ -23,8 +24,6 @@ use crate::store::wire::{Offer, Restart};
 
 /// Number of rounds after a change. A member is then missed with a probability of about e⁻¹⁶.
 const ROUNDS: usize = 16;
-/// Number of bytes of a datagram that the node needs for itself.
-const RESERVED: usize = 200;
 
 #[derive(Default)]
 pub(super) struct Offers {
@@ -107,7 +106,7 @@ pub(super) fn send_restarts(cx: &mut Context, to: MemberId, restarts: &[Restart]
 
 /// Returns the payload of a datagram with the first items, and their number.
 fn fill(cx: &Context, header: Header, items: impl Iterator<Item = Vec<u8>>) -> (Vec<u8>, usize) {
-    let max_len = usize::from(cx.node.config().datagram_limit).saturating_sub(RESERVED + Offer::LEN_MAX);
+    let max_len = cx.datagram_room().saturating_sub(Offer::LEN_MAX);
     let mut payload = Vec::from(Payload::new(header, Bytes::new()).encode());
     let mut count = 0;
     for item in items {

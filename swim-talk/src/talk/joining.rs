@@ -15,13 +15,16 @@ use swim_core::{Instant, JoinStatus, Member, MemberId};
 use super::Talk;
 use crate::context::Lifecycle;
 use crate::dest::{Dest, OwnedDest, SendError};
-use crate::header::{Cargo, Intent};
+use crate::header::Intent;
+use crate::loss_cause::LossCause;
+use crate::payload::Cargo;
+use crate::publish::Outgoing;
 use crate::topic::TopicId;
 
 /// Maximum number of bytes that wait, without and with long messages: as many as a queue to one member has.
 const BYTES_MAX: usize = 4 << 20;
 const LONG_BYTES_MAX: usize = 128 << 20;
-/// Delay before messages that did not fit a queue or a window are tried again.
+/// Delay before messages that did not fit a queue are tried again.
 const RETRY: Duration = Duration::from_millis(20);
 
 /// Warning for a program that repeats a message until it has a receiver. It cannot be told from one that means each call.
@@ -39,7 +42,7 @@ const BORROWED_OWN: &str = "a message with a borrowed condition was told before 
 pub(super) struct Early {
     messages: VecDeque<EarlyMessage>,
     bytes: usize,
-    /// Time of the next attempt, if the first message has met backpressure after the join.
+    /// Time of the next attempt, if the first message has met a full queue after the join.
     retry: Option<Instant>,
     /// The warnings that were given, because each is given once.
     warned: Vec<&'static str>,
@@ -100,7 +103,7 @@ impl Talk {
                     return Ok(None);
                 }
                 if self.early.retry.is_some() && self.early.messages[0].topic == topic {
-                    // The backpressure that it has met.
+                    // The full queue that it has met.
                     return Err(SendError::Full);
                 }
                 let receivers = if to.is_many() { known.len() } else { 1 };
@@ -140,6 +143,12 @@ impl Talk {
                 .receivers_among(to, topic)
                 .unwrap_or_else(|| self.cx.receivers_where(topic, &|_| true)),
         }
+    }
+
+    /// Returns a destination that outlasts its borrow. A borrowed condition selects among the members that are known now.
+    pub(crate) fn keep_dest(&mut self, now: Instant, to: Dest<'_>, topic: TopicId) -> OwnedDest {
+        self.begin(now);
+        to.to_owned().unwrap_or_else(|| among(to, self.known_receivers(to, &topic)))
     }
 
     /// Returns whether this member can take a message itself, whichever other members there are.
@@ -186,14 +195,16 @@ impl Talk {
     }
 
     fn send_early(&mut self) {
-        // The leave has given them up, and reports them as unsent. Now it would cut them without a farewell.
+        // The leave has given them up, and reports them as unsent. Now it would cut them without a gap.
         if self.cx.lifecycle == Lifecycle::Announcing {
             self.early.retry = None;
             return;
         }
         while let Some(message) = self.early.messages.pop_front() {
             let EarlyMessage { to, topic, name, intent, body } = &message;
-            match (self.send_message(to.dest(), topic, name, *intent, body.clone()), to) {
+            let outgoing = Outgoing { topic, name, intent: *intent, body, is_accepted: true };
+            match (self.send_message(to.dest(), outgoing).map(|sent| sent.map_or(0, |plan| plan.reached)), to)
+            {
                 // The others wait, too: their topics may be in one subscription with this one.
                 (Err(SendError::Full), _) => {
                     self.early.messages.push_front(message);
@@ -201,10 +212,10 @@ impl Talk {
                 }
                 _ if matches!(self.cx.join, JoinStatus::Failed(_)) => self.count_if_alone(to.dest(), topic),
                 // It is too late to return the error, so a flush reports it.
-                (Err(_), OwnedDest::One(member)) => self.cx.lose(*member, Cargo::Message),
+                (Err(_), OwnedDest::One(member)) => self.cx.lose(*member, Cargo::Message, LossCause::Dead),
                 (Err(_), _) => self.losses.on_sent_alone(&self.cx, 1),
                 // The program was told of one receiver.
-                (Ok((0, _)), _) if !to.dest().is_many() => {
+                (Ok(0), _) if !to.dest().is_many() => {
                     self.losses.on_sent_alone(&self.cx, 1);
                     self.cx.discard_unreceived(topic, name);
                 }

@@ -1,5 +1,6 @@
 //! The interface to the driver, and the dispatch of received messages.
 
+use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::time::Duration;
@@ -8,20 +9,22 @@ use bytes::Bytes;
 use swim_core::internal::AcceptedLink;
 use swim_core::internal::NodeInternals as _;
 use swim_core::{
-    Addr, Ban, BanOutcome, ConfigError, Event, Instant, Machine, MemberId, Membership, MetricKind, Metrics,
-    Node, RegisterError, SeedList, SetRegisters, StreamId, StreamInput, Transmit,
+    Addr, Ban, BanOutcome, ConfigError, Event, Instant, Machine, Membership, MetricKind, Metrics, Node,
+    RegisterError, SeedList, SetRegisters, StreamId, StreamInput, Transmit,
 };
 
 use super::Talk;
-use super::overtaking::Route;
 use crate::call_error::CallErrorKind;
-use crate::context::Ready;
-use crate::groups::Groups;
-use crate::header::{Cargo, HOPS_MAX, Header, Id, LOCK_TOPIC, Payload, Received, SeqNo};
-use crate::inbox::{Audience, Source};
+use crate::context::{Ready, Reminder};
+use crate::header::{HOPS_MAX, Header, Intent, STORE_TOPIC};
+use crate::inbox::Incoming;
 use crate::links::{Lane, LinkEvent, Need};
+use crate::loss_cause::LossCause;
+use crate::payload::{Cargo, Forwarding, Payload, Received};
 use crate::stats::count;
 use crate::store::Services;
+use crate::subject::Subject;
+use crate::subscriptions::version_of;
 
 /// Maximum number of receivers of a forwarded message.
 const RECEIVERS_MAX: usize = 4_096;
@@ -31,10 +34,10 @@ const KEEPALIVE: Duration = Duration::from_secs(2);
 
 // Effects of commands and inputs.
 impl Talk {
-    /// Precedes each command and input: sets the time, and queues a burst before anything that it depends on changes.
+    /// Precedes each command and input: sets the time, and queues a batch before anything that it depends on changes.
     pub(super) fn begin(&mut self, now: Instant) {
         self.cx.advance(now);
-        self.publisher.end_burst(&mut self.cx);
+        self.publisher.end_batch(&mut self.cx);
     }
 
     /// Processes everything that a command or an input has caused.
@@ -56,7 +59,7 @@ impl Talk {
         }
         self.dispatch();
         // A request can outlast the links to its caller, until its deadline. Nothing is left to keep alive then.
-        let is_awaited = !self.responder.is_idle() || self.calls.is_forwarding();
+        let is_awaited = !self.responder.is_idle();
         if self.next_keepalive.is_none() && is_awaited && self.cx.links.has_any() {
             self.next_keepalive = Some(self.cx.now + KEEPALIVE);
         }
@@ -82,8 +85,8 @@ impl Talk {
             } else if self.calls.bind_waiting(&mut self.cx) {
                 // It may have sent requests to this member itself.
             } else if let Some(store) = &mut self.store {
-                let Self { cx, publisher, calls, responder, .. } = self;
-                store.process(&mut Services { cx, publisher, calls, responder });
+                let Self { cx, calls, responder, .. } = self;
+                store.process(&mut Services { cx, calls, responder });
                 // It may have sent messages to this member itself.
                 if self.cx.links.events.is_empty() && self.cx.links.received.is_empty() {
                     break;
@@ -120,13 +123,13 @@ impl Talk {
 
     /// Processes messages from this member to itself. Reading an inbox or a reply can send them, for flow control.
     pub(super) fn process_loopback(&mut self, now: Instant) {
-        if !self.cx.links.received.is_empty() {
+        if !self.cx.links.received.is_empty() || !self.cx.links.events.is_empty() {
             self.process(now);
         }
     }
 
     fn on_link_event(&mut self, event: LinkEvent) {
-        let Self { cx, calls, responder, losses, .. } = self;
+        let Self { cx, publisher, calls, responder, losses, .. } = self;
         match event {
             LinkEvent::Unsent(member, payload) => {
                 match payload.request() {
@@ -140,11 +143,7 @@ impl Talk {
             LinkEvent::Detached(member, lane) if calls.is_waiting_for(member, |other| other == lane) => {
                 cx.connect(member, lane, Need::Link);
             }
-            LinkEvent::Restarted(member)
-                if responder.owes(member)
-                    || calls.is_forwarding_for(member)
-                    || calls.is_waiting_for(member, |_| true) =>
-            {
+            LinkEvent::Restarted(member) if responder.owes(member) || calls.is_waiting_for(member, |_| true) => {
                 cx.connect(member, Lane::Quick, Need::Link);
             }
             LinkEvent::Detached(..) | LinkEvent::Restarted(_) => {}
@@ -152,93 +151,76 @@ impl Talk {
             LinkEvent::Unreachable(member, lane) => calls.give_up(cx, member, Some(lane)),
             LinkEvent::Gone(member) => {
                 for call in
-                    responder.give_up(cx, member).into_iter().chain(calls.cancel_forwarded(cx, member))
+                    responder.give_up(cx, member)
                 {
                     let _sent =
                         cx.send(member, Lane::Quick, Payload::new(Header::GivenUp { call }, Bytes::new()));
                 }
                 calls.give_up(cx, member, None);
                 calls.remove_member(member);
-                self.on_maybe_lost(member);
+                self.on_maybe_lost();
             }
             LinkEvent::Returned(member, in_flight) => {
                 losses.collect(cx);
-                losses.on_returned(member, in_flight);
-            }
+                losses.on_returned(member, in_flight); }
+LinkEvent::Dropped(member, epoch, payloads) => publisher.on_dropped(cx, member, epoch, &payloads),
+LinkEvent::Resumed => publisher.wake_all(cx),
+LinkEvent::Crowded => cx.remind(Reminder::Crowded, cx.id, |cx| {
+ let max = cx.config.max_links;
+ format!("this member needs more than {max} connections, so they take turns, which delays messages: raise `max_links`, and the limit on file descriptors")
+}),
             LinkEvent::Ended(member, epoch) => {
-                cx.schemas.on_maybe_lost(member);
+
                 responder.give_up(cx, member);
-                calls.cancel_forwarded(cx, member);
+
                 calls.on_session_ended(cx, member, epoch);
                 if !cx.is_live(member) {
                     calls.remove_member(member);
                 }
-                self.on_maybe_lost(member);
+                self.on_maybe_lost();
             }
         }
     }
 
-    /// Repairs what depends on messages to or from a member.
-    fn on_maybe_lost(&mut self, member: MemberId) {
-        self.apply_numbers_after_break(member);
-        self.publisher.on_maybe_lost(&mut self.cx, member);
+    /// Repairs what depends on the session with a member that is gone, or has ended.
+    fn on_maybe_lost(&mut self) {
+        self.cx.prune_topics();
         self.broadcasts.start_sync(&mut self.cx);
-        // The last reports may be lost, and the member would wait for them.
-        for topic in self.cx.inboxes.topics_read_from(member) {
-            self.cx.report_read(member, topic);
-        }
     }
 
-    pub(super) fn on_received(&mut self, received: Received) {
+    pub(super) fn on_received(&mut self, mut received: Received) {
         if received.is_too_long {
-            return self.on_too_long(&received);
+            return self.on_too_long(received);
         }
-        if !self.held.is_empty()
-            && let Some((source, number)) = Source::of(&received)
-        {
-            self.apply_number_of_earlier_epoch(source, self.cx.position_of(&received, number));
+        let from = received.from;
+        let mut author = from;
+        if let Some(forwarding) = received.forwarding.take() {
+            author = forwarding.author;
+            if !self.forward(*forwarding, &received) {
+                return;
+            }
         }
-        let Self { cx, publisher, calls, responder, broadcasts, locks, .. } = self;
-        let Received { peer, from, .. } = received;
+        let Self { cx, calls, responder, broadcasts, locks, .. } = self;
         match received.header {
-            Header::Tell { topic, .. } => match locks {
-                Some(locks) if topic == LOCK_TOPIC.raw() => locks.on_message(cx, from, &received.body),
-                Some(_) | None => cx.on_tell(received),
-            },
-            Header::FirstSeqNo { topic, number, reader_epoch, is_unicast, .. } => {
-                let to = if is_unicast { Audience::One } else { Audience::Subscribers };
-                // Not for an earlier epoch of this member, which the sender may still know.
-                if reader_epoch == SeqNo::new(cx.node.local().epoch(), 0).epoch {
-                    cx.on_first_seq_no(&received, Source { from, topic, to }, number);
-                }
+            Header::Tell { intent, .. } => {
+                let Received { subject: Some(subject), is_proven, body, run, .. } = received else { return };
+                cx.on_message(intent, Incoming { from, subject, is_proven, stamp: None, body, run });
             }
-            Header::LastSeqNo { topic, number } => {
-                cx.on_last_seq_no(
-                    Source { from, topic, to: Audience::Subscribers },
-                    cx.position_of(&received, number),
-                );
+            // The sender may still know an earlier process of this member.
+            Header::Gap { epoch, .. } if epoch < cx.first_epoch.get() => {}
+            Header::Gap { intent, count, cause, .. } => self.on_gap(received, intent, count.into(), cause),
+            Header::Topics { .. } | Header::ConfirmTopics { .. } | Header::TopicsKnown { .. } => {
+                self.on_topics(&received);
             }
-            Header::LastUnicastSeqNo { topic, number } => {
-                cx.on_last_seq_no(
-                    Source { from, topic, to: Audience::One },
-                    cx.position_of(&received, number),
-                );
-            }
-            Header::Read { topic, number } => publisher.on_read(cx, from, topic, number),
-            Header::Ask { call, topic, timeout, acks, .. } => {
-                responder.on_request(cx, &received, call, topic, Duration::from_millis(timeout.into()), acks);
-            }
-            Header::Trace { call, trace } => responder.on_trace(peer, call, trace),
-            Header::Credit { call, bytes } => responder.on_credit(cx, peer, call, bytes),
-            // Either a request to this member, or one that it has forwarded.
-            Header::Cancel { call } if responder.on_cancel(cx, peer, call) => {}
-            Header::Cancel { call } => calls.on_cancel(cx, peer, call),
-            Header::GivenUp { call } => calls.on_given_up(cx, peer, call),
-            Header::WantLink { lane } => cx.on_want_link(peer, lane),
-            Header::Returned { call } => calls.on_returned(cx, &received, call),
-            Header::Slots { topic, free, total } => calls.on_slots(cx, peer, topic, free, total),
-            Header::Decline { topic } => responder.on_decline(cx, peer, topic),
-            Header::Ack { call } => calls.on_ack(cx, &received, call),
+            Header::Ask(ask) => responder.on_request(cx, received, ask),
+            Header::Credit { call, bytes } => responder.on_credit(cx, from, call, bytes),
+            Header::Cancel { call } => responder.on_cancel(cx, from, call),
+            Header::GivenUp { call } => calls.on_given_up(cx, from, call),
+            Header::WantLink { lane } => cx.on_want_link(from, lane),
+            Header::Returned { call } => calls.on_returned(cx, from, call),
+            Header::Slots { topic, free, total } => calls.on_slots(cx, from, topic, free, total),
+            Header::Decline { topic } => responder.on_decline(cx, from, topic),
+            Header::Ack { call } => calls.on_ack(cx, from, call),
             Header::Response { call, last: is_last, load } => {
                 calls.on_response(cx, &received, call, None, is_last.then_some(load));
             }
@@ -249,65 +231,89 @@ impl Talk {
                 calls.on_response(cx, &received, call, Some(part), Some(load));
             }
             Header::Error { call } => calls.on_error(cx, &received, call),
-            Header::Broadcast(header) => broadcasts.on_broadcast(cx, &received, header),
-            Header::Fetch { origin, first, last } => broadcasts.on_fetch(cx, peer, origin, first, last),
-            Header::Frontier { .. } => broadcasts.on_previous_run(cx, peer, &received.body),
-            // Only by datagram; see `handle_datagram`.
-            Header::Offers { .. } | Header::Restarts | Header::Farewell => {}
-            Header::WantSchema { schema } => cx.on_want_schema(from, schema),
-            Header::Schema { schema } => cx.on_schema(schema, &received.body),
+            Header::Broadcast(header) => broadcasts.on_broadcast(cx, received, header),
+            Header::Fetch { origin, first, last } => broadcasts.on_fetch(cx, from, origin, first, last),
+            Header::Discarded { origin, first, last } => {
+                broadcasts.on_discarded(cx, from, origin, first, last);
+            }
+            Header::Frontier { .. } => broadcasts.on_previous_run(cx, from, &received.body),
+            Header::StoreUpdate => {
+                let (inbox, is_proven) = (cx.served_while_leaving, received.is_proven && author == from);
+                cx.deliver(
+                    inbox.as_slice(),
+                    Incoming {
+                        is_proven,
+                        ..Incoming::new(author, Subject::new(&STORE_TOPIC, ""), received.body)
+                    },
+                );
+            }
+            Header::Lock => locks.iter_mut().for_each(|locks| locks.on_message(cx, from, &received.body)),
             Header::SchemaMismatch { topic } => cx.on_schema_mismatch(from, topic, &received.body),
-            Header::WantGroups => {
-                let groups = Payload::new(Header::Groups, cx.inboxes.encoded_groups());
-                // If it is lost, the peer keeps a common order.
-                let _sent = cx.send(peer, Lane::Bulk, groups);
-            }
-            Header::Groups => cx.links.on_groups(from, Groups::decode(&received.body)),
-            Header::Forward { author, hops, .. } => self.on_forward(&received, author, hops),
+            // Datagrams bring the first three, and the links have handled the others.
+            Header::Offers { .. }
+            | Header::Restarts
+            | Header::Farewell
+            | Header::Schema { .. }
+            | Header::Forward { .. } => {}
         }
     }
 
-    /// Unwraps a message for this member, and forwards one that has other receivers.
-    fn on_forward(&mut self, received: &Received, author: Id, hops: u8) {
-        let Some(message) = received.unwrap_forwarded(author) else {
-            return count(&mut self.cx.stats.headers_unknown);
+    /// Reports so many messages with the subject of this one as lost.
+    pub(super) fn on_gap(&mut self, received: Received, intent: Intent, count: u64, cause: LossCause) {
+        let Some(subject) = received.subject else { return violated!("messages and gaps have a subject") };
+        let inboxes = self.cx.inboxes.receiving(&subject.topic, Some(intent));
+        self.cx.report_missed(&inboxes, &Incoming::new(received.from, subject, Bytes::new()), count, cause);
+        self.cx.inboxes.recycle(inboxes);
+    }
+
+    /// Handles a register with the topics of a member, or the confirmation of one of this member.
+    fn on_topics(&mut self, &Received { from, epoch: on_link, header, ref body, .. }: &Received) {
+        let cx = &mut self.cx;
+        let (register, epoch) = match header {
+            Header::TopicsKnown { register, epoch, version } if epoch == cx.node.local().epoch().get() => {
+                return self.flushes.topics.on_known(cx, from, register, version);
+            }
+            Header::Topics { register } => (register, on_link),
+            // A datagram can be from a process that has ended, or that this member cannot reach yet.
+            Header::ConfirmTopics { register, epoch } => {
+                (register, on_link.or(cx.epoch_of(from).filter(|it| it.get() == epoch && cx.is_live(from))))
+            }
+            _ => return,
         };
-        let mut receivers: Vec<MemberId> = received.receivers().take(RECEIVERS_MAX).collect();
-        if receivers.is_empty() {
-            return self.on_forwarded(message);
+        let (Some(epoch), Some(version)) = (epoch, version_of(body)) else { return };
+        if cx.subscriptions.on_announced(&cx.node, from, epoch, register, body) {
+            self.calls.on_members_changed(cx);
         }
-        if hops >= HOPS_MAX {
-            return count(&mut self.cx.stats.messages_lost);
-        }
-        count(&mut self.cx.stats.messages_forwarded);
-        match message.header {
-            Header::Ask { .. } => self.calls.forward_request(&mut self.cx, &message, hops, receivers),
-            Header::Credit { call, bytes } => {
-                self.calls.forward_credit(&mut self.cx, message.peer, call, bytes, &receivers);
+        if let Header::ConfirmTopics { epoch, .. } = header {
+            let known = Payload::new(Header::TopicsKnown { register, epoch, version }, Bytes::new());
+            if on_link.is_some() {
+                let _sent = cx.send(from, Lane::Quick, known);
+            } else {
+                cx.node.send_payload(from, &known.encode());
             }
-            Header::Tell { .. }
-            | Header::FirstSeqNo { .. }
-            | Header::LastSeqNo { .. }
-            | Header::LastUnicastSeqNo { .. }
-            | Header::Broadcast(_) => {
-                let local = self.cx.id;
-                let is_receiver = receivers.contains(&local);
-                receivers.retain(|&receiver| receiver != local);
-                self.cx.forward((message.from, hops), receivers, &message.to_payload());
-                if is_receiver {
-                    self.on_forwarded(message);
-                }
-            }
-            _ => count(&mut self.cx.stats.headers_unknown),
         }
     }
 
-    fn on_forwarded(&mut self, message: Received) {
-        if matches!(message.header, Header::LastSeqNo { .. }) {
-            self.hold_last_seq_no(&message, Route::Forwarded { not_by: Some(message.peer) });
-        } else {
-            self.on_received(message);
+    /// Sends a message on to its other receivers. Returns whether this member is one of them.
+    fn forward(
+        &mut self,
+        Forwarding { author, hops, mut receivers }: Forwarding,
+        received: &Received,
+    ) -> bool {
+        let cx = &mut self.cx;
+        if receivers.is_empty() {
+            return true;
+        } else if hops >= HOPS_MAX {
+            count(&mut cx.stats.messages_lost);
+            return false;
         }
+        count(&mut cx.stats.messages_forwarded);
+        receivers.truncate(RECEIVERS_MAX);
+        let is_receiver = receivers.contains(&cx.id);
+        receivers.retain(|&receiver| receiver != cx.id && cx.is_live(receiver));
+        // The others fetch it.
+        let _unsent = cx.fan_out((author, hops), receivers, &received.to_payload());
+        is_receiver
     }
 }
 
@@ -315,18 +321,24 @@ impl Machine for Talk {
     type Event = Event;
 
     fn handle_datagram(&mut self, now: Instant, from: &Addr, datagram: &mut [u8]) {
-        self.cx.node.handle_datagram(now, from, datagram);
         self.begin(now);
+        self.cx.node.handle_datagram(now, from, datagram);
         while let Some((from, payload)) = self.cx.node.next_payload() {
             if let Some(store) = &mut self.store
                 && store.on_payload(&mut self.cx, from, &payload)
             {
                 continue;
             }
-            if let Ok((Header::WantLink { lane }, _)) = postcard::take_from_bytes(&payload) {
-                self.cx.on_want_link(from, lane);
-            } else if !self.on_farewell(from, &payload) {
-                self.broadcasts.on_payload(&mut self.cx, from, &payload);
+            match Received::of_datagram(from, &payload) {
+                Some(Received { header: Header::WantLink { lane }, .. }) => self.cx.on_want_link(from, lane),
+                Some(received @ Received { header: Header::Frontier { .. }, .. }) => {
+                    self.broadcasts.on_datagram(&mut self.cx, &received);
+                }
+                Some(Received { header: Header::Farewell, body, .. }) => {
+                    self.cx.links.on_farewell(from, &body);
+                }
+                Some(received) => self.on_topics(&received),
+                None => {}
             }
         }
         self.process(now);
@@ -364,16 +376,15 @@ impl Machine for Talk {
             self.responder.owes(member) || self.calls.is_waiting_for(member, |_| true)
         });
         if self.next_keepalive.take_if(|at| *at <= self.cx.now).is_some() {
-            let waits = |member| self.responder.owes(member) || self.calls.is_forwarding_for(member);
+            let waits = |member| self.responder.owes(member);
             self.cx.links.keep_alive(self.cx.now, KEEPALIVE / 2, waits);
         }
         self.calls.handle_timeout(&mut self.cx);
         self.responder.handle_timeout(&mut self.cx);
         self.publisher.handle_timeout(&mut self.cx);
-        self.cx.repeat_late_reads();
-        self.cx.repeat_schema_requests();
+        self.cx.check_stalls();
         self.broadcasts.handle_timeout(&mut self.cx);
-        self.apply_due_numbers();
+
         self.other_versions.handle_timeout(&mut self.cx);
         if self.cx.ready.needs_pruning() {
             self.prune_ready();
@@ -382,7 +393,7 @@ impl Machine for Talk {
     }
 
     fn poll_transmit(&mut self, buf: &mut Vec<u8>) -> Option<Transmit> {
-        self.publisher.end_burst(&mut self.cx);
+        self.publisher.end_batch(&mut self.cx);
         // The node first, so that messages do not delay its probes.
         self.cx.node.poll_transmit(buf).or_else(|| {
             if self.cx.node.has_left() {
@@ -428,8 +439,7 @@ impl Machine for Talk {
         let mut first = node;
         let mut consider = |deadline: Option<Instant>| first = deadline.map_or(first, |at| at.min(first));
         consider(self.cx.links.next_deadline());
-        consider(self.cx.next_late_read());
-        consider(self.cx.schemas.next_deadline());
+        consider(self.cx.inboxes.next_stall);
         consider(self.publisher.next_deadline());
         consider(self.calls.next_deadline());
         consider(self.responder.next_deadline());
@@ -439,7 +449,7 @@ impl Machine for Talk {
         consider(self.next_join_deadline());
         consider(self.flushes.next_deadline());
         consider(self.next_leave_deadline());
-        consider(self.held.next_deadline());
+
         consider(self.next_keepalive);
         Some(first)
     }
@@ -505,6 +515,17 @@ impl Membership for Talk {
             metrics.one(name, MetricKind::Gauge, help, value);
         }
         self.cx.inboxes.add_metrics(metrics);
+        let pausing =
+            self.cx.links.pausing_members().chain(self.cx.is_paused_locally().then_some(self.cx.id));
+        let names: Vec<_> = pausing.filter_map(|member| self.cx.node.member_by_id(member)).collect();
+        let help = "1 for each member whose full inbox makes senders of this one wait";
+        metrics.each(
+            "swim_backpressure",
+            MetricKind::Gauge,
+            help,
+            "member",
+            names.iter().map(|it| (it.name().as_str(), 1_u64)),
+        );
         self.add_lock_metrics(metrics);
         if let Some(usage) = self.store_usage() {
             let bytes =

@@ -5,7 +5,6 @@ use swim_core::{Addr, Instant, Node, RegisterError, is_reserved};
 use super::Talk;
 use crate::config::{TalkConfig, TalkConfigError};
 use crate::context::MAX_MESSAGE;
-use crate::subscriptions::BACKPRESSURE_WINDOW;
 
 /// # Membership
 impl Talk {
@@ -22,10 +21,6 @@ impl Talk {
             talk.cx.links.lanes.has_long_messages = true;
             let max = (config.max_message as u64).to_be_bytes();
             talk.cx.node.set(talk.cx.now, MAX_MESSAGE, &max).map_err(TalkConfigError::Register)?;
-        }
-        if config.backpressure_window > TalkConfig::default().backpressure_window {
-            let window = (config.backpressure_window as u64).to_be_bytes();
-            talk.cx.node.set(talk.cx.now, BACKPRESSURE_WINDOW, &window).map_err(TalkConfigError::Register)?;
         }
         talk.enable_messages(talk.cx.now).map_err(TalkConfigError::Register)?;
         Ok(talk)
@@ -59,7 +54,7 @@ impl Talk {
         if is_reserved(key) {
             return Err(RegisterError::Reserved);
         }
-        self.cx.subscriptions.set_register(&mut self.cx.node, now, key, value)
+        self.cx.node.set(now, key, value)
     }
 
     /// Removes a register of this member; see [`Node::remove`].

@@ -17,19 +17,19 @@ use crate::codec_error::CodecError;
 use crate::config::TalkConfig;
 use crate::context::{Context, Discard, Ready};
 use crate::dest::{Dest, SendError};
-use crate::header::{Intent, Payload, STORE_TOPIC};
+use crate::header::{Intent, STORE_TOPIC};
 use crate::inbox::SubscribeOptions;
 use crate::locks::Locks;
 use crate::message::{CallId, Deliveries, Delivery, InboxId, RequestId, Run, Stamp, WatchId};
 use crate::owners::ShardKey;
-use crate::publish::Publisher;
+use crate::publish::{Outgoing, Plan, Publisher, To};
 use crate::responder::{RawResponse, Responder, ResponseError};
 use crate::stats::{Load, TalkStats};
 use crate::store::{
     Store, StoreChange, StoreConfig, StoreError, StoreStatus, StoreUsage, StoreView, StoreWrite, StoresWait,
 };
-use crate::subscriptions::Subscriptions;
-use crate::topic::TopicId;
+use crate::subscriptions::OwnTopics;
+use crate::topic::{Flaw, NAME_MAX, TopicId};
 
 // Rustdoc lists the methods of `Talk` in the order of these modules, so the common ones come first.
 mod membership;
@@ -42,13 +42,12 @@ mod leave;
 
 mod flush;
 
-mod farewell;
 mod joining;
 mod locks;
 mod long;
 mod machine;
 mod other_versions;
-mod overtaking;
+
 mod per_member;
 
 use self::flush::{Flushes, Losses, OwnBroadcasts};
@@ -57,7 +56,6 @@ use self::leave::Leaving;
 pub use self::notices::Notice;
 use self::notices::Notices;
 use self::other_versions::OtherVersions;
-use self::overtaking::HeldNumbers;
 
 /// Number of bytes after which [`Talk::take_deliveries`] takes no further message.
 const BATCH_BYTES: usize = 64 * 1024;
@@ -97,7 +95,7 @@ pub struct Talk {
     own_broadcasts: OwnBroadcasts,
     /// Set from the command to leave on.
     leaving: Option<Leaving>,
-    held: HeldNumbers,
+
     notices: Notices,
     other_versions: OtherVersions,
     /// Set while other members may wait for a response.
@@ -120,7 +118,6 @@ budgets!(Talk {
         locks,
         early,
         flushes,
-        held,
         notices,
         next_keepalive
     ],
@@ -135,10 +132,7 @@ impl Talk {
     /// answered.
     pub fn close(&mut self, now: Instant, inbox: InboxId) {
         self.begin(now);
-        let (topics, usage) = self.cx.close_inbox(inbox.0);
-        for topic in topics {
-            self.cx.subscriptions.remove(&mut self.cx.node, self.cx.now, topic.raw(), usage);
-        }
+        self.cx.close_inbox(inbox.0);
         self.responder.on_inbox_closed(&mut self.cx, inbox);
         self.process(now);
     }
@@ -343,7 +337,7 @@ impl Talk {
 /// the [typed methods](#typed-messages).
 impl Talk {
     /// Sends a message without a response, and returns the number of receivers, which may be 0. Each receives it at
-    /// most once, and in order. A member that only serves the topic runs its handler.
+    /// most once, and in order. A member that serves the topic runs its handler.
     ///
     /// Members learn of a new subscription within some round trips. While this member [is joining](Self::is_joining), the
     /// message waits for the join. If it is for many members, the result is 0 then, because none is known yet. A
@@ -351,8 +345,8 @@ impl Talk {
     ///
     /// # Errors
     ///
-    /// [`SendError`] if the message is not accepted. It is [`Full`](SendError::Full) if the send queue to the one receiver
-    /// is full, and for [`Dest::All`] while a subscriber applies [backpressure](crate::WhenFull::Wait).
+    /// [`SendError`] if the message is not accepted. No member receives it then. It is [`Full`](SendError::Full) while a receiver
+    /// applies [backpressure](crate::WhenFull), or the send queue to one is full.
     pub fn tell(
         &mut self,
         now: Instant,
@@ -360,7 +354,7 @@ impl Talk {
         topic: TopicId,
         body: Bytes,
     ) -> Result<usize, SendError> {
-        self.send(now, to, &topic, "", Intent::Tell, body)
+        self.tell_named(now, to, topic, "", body)
     }
 
     /// Like [`tell`](Self::tell), with the [name of the topic](crate::Message::topic_name) for subscribers of its parents.
@@ -376,7 +370,8 @@ impl Talk {
         name: &str,
         body: Bytes,
     ) -> Result<usize, SendError> {
-        self.send(now, to, &topic, name, Intent::Tell, body)
+        let intent = if let Dest::All = to.borrowed() { Intent::TellAll } else { Intent::Tell };
+        self.send(now, to, &topic, name, intent, body)
     }
 
     /// Sends a message to all subscribers like [`tell`](Self::tell). It runs no handler, unless a service
@@ -396,6 +391,7 @@ impl Talk {
         self.send(now, Dest::All, &topic, name, Intent::Publish, body)
     }
 
+    #[expect(clippy::needless_pass_by_value, reason = "the public methods take it by value")]
     fn send(
         &mut self,
         now: Instant,
@@ -407,6 +403,7 @@ impl Talk {
     ) -> Result<usize, SendError> {
         self.cx.advance(now);
         self.cx.check_length(&body)?;
+        check_name(topic, name)?;
         if !self.cx.accepts_messages() {
             return Err(SendError::Leaving);
         }
@@ -416,52 +413,66 @@ impl Talk {
                 return Ok(receivers);
             }
         }
-        if let Dest::All = to
-            && let Some(receivers) = self.publisher.extend_burst(&mut self.cx, topic, intent, &body)
-        {
+        let message = Outgoing { topic, name, intent, body: &body, is_accepted: false };
+        let batch = match to.borrowed() {
+            Dest::All => Some(None),
+            Dest::One(member) => Some(Some(member)),
+            _ => None,
+        };
+        if let Some(receivers) = batch.and_then(|to| self.publisher.extend_batch(&mut self.cx, to, message)) {
             return Ok(receivers);
         }
         self.begin(now);
-        let (receivers, published) = self.send_message(to, topic, name, intent, body)?;
-        if receivers > 0 {
-            self.process(now);
-        }
-        if let Some(payload) = published {
-            self.publisher.start_burst(*topic, intent, payload);
+        let Some(plan) = self.send_message(to, message)? else { return Ok(0) };
+        let receivers = plan.reached;
+        self.process(now);
+        // A member that leaves would take its links for idle.
+        if let Some(to) = batch.filter(|_| self.cx.is_running()) {
+            self.publisher.start_batch(to, topic, plan);
         }
         Ok(receivers)
     }
 
-    /// Queues a message. Returns the number of its receivers, and the message if it is for all subscribers.
-    fn send_message(
-        &mut self,
-        to: Dest<'_>,
-        topic: &TopicId,
-        name: &str,
-        intent: Intent,
-        body: Bytes,
-    ) -> Result<(usize, Option<Payload>), SendError> {
-        let Self { cx, publisher, calls, .. } = self;
-        cx.schemas.add_local(topic);
-        let member = match to.borrowed() {
-            Dest::All => {
-                let (receivers, payload) = publisher.publish(cx, topic, name, intent, body)?;
-                return Ok((receivers, Some(payload)));
+    /// Queues a message. Returns `None` if there is no member to choose.
+    fn send_message(&mut self, to: Dest<'_>, message: Outgoing<'_>) -> Result<Option<Plan>, SendError> {
+        let (Self { cx, publisher, calls, .. }, topic) = (self, message.topic);
+        let to = match to.borrowed() {
+            Dest::All => Some(To::All),
+            Dest::Where(matches) => {
+                // A dead member learns what it has missed if it returns.
+                let receivers = cx.subscriptions.receivers(&cx.node, cx.now, topic);
+                let is_match =
+                    |id: &MemberId| cx.node.member_by_id(*id).is_some_and(|member| matches(&member));
+                Some(To::Some(
+                    receivers
+                        .members
+                        .iter()
+                        .chain(&receivers.failed)
+                        .map(|it| it.id)
+                        .filter(is_match)
+                        .collect(),
+                ))
             }
-            Dest::Where(_) | Dest::Nearest(_) | Dest::Owned(_) | Dest::Matching(_) => {
-                let receivers = cx.receivers_among(to, topic).unwrap_or_default();
-                return Ok((publisher.send_to_many(cx, receivers, topic, name, &body), None));
+            Dest::Nearest(_) | Dest::Owned(_) | Dest::Matching(_) => {
+                cx.receivers_among(to, topic).map(To::Some)
             }
-            Dest::One(member) if cx.can_talk(member) => Some(member),
+            Dest::One(member) if cx.can_talk(member) => Some(To::One(member)),
             Dest::One(member) if cx.has_other_version(member) => return Err(SendError::OtherVersion),
             Dest::One(_) => return Err(SendError::UnknownMember),
-            Dest::Any | Dest::AnyWhere(_) => calls.choose_receiver(cx, to, topic),
-            Dest::Owner(key) => cx.owner(topic, ShardKey::new(key.as_ref())),
-            Dest::OwnerOf(key) => cx.owner(topic, key),
+            Dest::Any | Dest::AnyWhere(_) => {
+                let mut full = Vec::new();
+                loop {
+                    match calls.choose_receiver(cx, to, topic, &full) {
+                        Some(member) if !publisher.has_room(cx, member, message) => full.push(member),
+                        // Without any other, the first one gives the error.
+                        member => break member.or(full.first().copied()).map(To::One),
+                    }
+                }
+            }
+            Dest::Owner(key) => cx.owner(topic, ShardKey::new(key.as_ref())).map(To::One),
+            Dest::OwnerOf(key) => cx.owner(topic, key).map(To::One),
         };
-        let Some(member) = member else { return Ok((0, None)) };
-        publisher.send_to(cx, member, topic, name, body)?;
-        Ok((1, None))
+        to.map(|to| publisher.send(cx, &to, message)).transpose()
     }
 
     /// Requests a [`Notice::RoomToSend`] for when a message to this topic, which has failed with [`SendError::Full`], may be
@@ -498,7 +509,7 @@ impl Talk {
         body: Bytes,
     ) -> Result<Stamp, SendError> {
         self.begin(now);
-        self.cx.schemas.add_local(&topic);
+        check_name(&topic, name)?;
         let stamp = self.broadcasts.broadcast(&mut self.cx, &topic, name, body)?;
         self.own_broadcasts.add(&self.cx);
         if matches!(self.cx.join, JoinStatus::Failed(_)) {
@@ -519,18 +530,27 @@ impl Talk {
     /// # Errors
     ///
     /// [`RegisterError::TooManyTopics`] if this member has 504 topics, [`RegisterError::Full`] if the node has no room
-    /// for another register, and [`RegisterError::Leaving`].
+    /// for another register, [`RegisterError::InvalidTopic`] and [`RegisterError::Leaving`].
     pub fn open(
         &mut self,
         now: Instant,
         topics: &[TopicId],
         options: SubscribeOptions,
     ) -> Result<InboxId, RegisterError> {
+        self.open_named(now, &topics.iter().map(|&topic| (topic, "")).collect::<Vec<_>>(), options)
+    }
+
+    /// Like [`open`](Self::open), with the name of each topic for its items, its metrics and the log.
+    pub(crate) fn open_named(
+        &mut self,
+        now: Instant,
+        topics: &[(TopicId, &str)],
+        options: SubscribeOptions,
+    ) -> Result<InboxId, RegisterError> {
         self.begin(now);
+        let before = self.cx.subscriptions.own.version;
         let id = self.cx.open_inbox(topics, options)?;
-        for topic in topics {
-            self.cx.schemas.add_local(topic);
-        }
+        self.flushes.topics.on_opened(&self.cx, before);
         self.broadcasts.replay(&mut self.cx, id);
         self.process(now);
         Ok(InboxId(id))
@@ -552,10 +572,9 @@ impl Talk {
     pub(crate) fn take_deliveries(&mut self, now: Instant, inbox: InboxId, deliveries: &mut Deliveries) {
         self.begin(now);
         let batch = self.cx.inboxes.get_mut(inbox.0).map_or(1, |inbox| inbox.batch());
-        let (before, mut count, mut bytes) = (deliveries.items.len(), 0, 0);
+        let (mut count, mut bytes) = (0, 0);
         while count < batch && bytes < BATCH_BYTES {
-            // Not one of an earlier call, after which a message may have been held back for its schema.
-            let last = if deliveries.items.len() > before { deliveries.items.back() } else { None };
+            let last = deliveries.items.back();
             let run = match (last, self.cx.inboxes.get_mut(inbox.0)) {
                 (Some((Delivery::Message(last), _)), Some(queue)) => queue.next_run(last, batch),
                 _ => None,
@@ -570,14 +589,14 @@ impl Talk {
         if count > 0 {
             self.repeat_notice(Ready::Inbox(inbox.0));
         }
-        self.cx.report_due_reads(inbox.0);
+        self.cx.on_read(inbox.0);
         self.process_loopback(now);
     }
 
-    /// Tells senders that wait for an inbox that its program still reads. They skip an inbox that is not read for 10 s.
+    /// Records that the program still reads what it has taken. A full inbox that is not read for 10 s drops messages.
     pub(crate) fn confirm_reading(&mut self, now: Instant, inbox: InboxId) {
         self.begin(now);
-        self.cx.report_due_reads(inbox.0);
+        self.cx.on_read(inbox.0);
         self.process_loopback(now);
     }
 }
@@ -603,7 +622,7 @@ impl Talk {
         ask: CallOptions,
     ) -> Result<CallId, SendError> {
         self.begin(now);
-        self.cx.schemas.add_local(&topic);
+
         let call = self.calls.ask(&mut self.cx, to, topic, body, ask)?;
         self.process(now);
         Ok(call)
@@ -694,7 +713,7 @@ impl Talk {
             losses: Losses::default(),
             own_broadcasts: OwnBroadcasts::default(),
             leaving: None,
-            held: HeldNumbers::default(),
+
             notices: Notices::default(),
             other_versions: OtherVersions::default(),
             next_keepalive: None,
@@ -710,7 +729,7 @@ impl Talk {
     ///
     /// [`RegisterError::Full`] if the node has no room for the register.
     pub fn enable_messages(&mut self, now: Instant) -> Result<(), RegisterError> {
-        Subscriptions::enable(&mut self.cx.node, now)?;
+        OwnTopics::enable(&mut self.cx.node, now)?;
         self.cx.node.open_links();
         Ok(())
     }
@@ -772,16 +791,6 @@ impl Talk {
         }
     }
 
-    /// Adds the name of one of an inbox's topics, for those warnings. Without any, they have the ids.
-    pub(crate) fn name_inbox(&mut self, inbox: InboxId, name: &str) {
-        if let Some(inbox) = self.cx.inboxes.get_mut(inbox.0)
-            && !name.is_empty()
-            && !inbox.names.iter().any(|known| known == name)
-        {
-            inbox.names.push(name.into());
-        }
-    }
-
     /// Counts and logs a message that the program has taken from an inbox, and cannot decode. For a request, an
     /// [answer](Self::answer) with a [`CodecError`](crate::CallErrorKind::CodecError) does that.
     pub(crate) fn report_unreadable(&mut self, inbox: InboxId, from: MemberId, why: &CodecError) {
@@ -792,6 +801,16 @@ impl Talk {
     #[must_use]
     pub(crate) fn carries_messages(&self, stream: StreamId) -> bool {
         self.cx.links.owns(stream)
+    }
+}
+
+/// Refuses a name that could not travel with its message.
+#[inline]
+fn check_name(topic: &TopicId, name: &str) -> Result<(), SendError> {
+    if topic.flaw == Some(Flaw::TooLong) || name.len() > NAME_MAX {
+        Err(SendError::InvalidTopic(Flaw::TooLong.as_str()))
+    } else {
+        Ok(())
     }
 }
 
@@ -814,7 +833,7 @@ mod tests {
     use swim_core::{ClusterId, Epoch, Local, Machine as _, Name};
 
     use super::*;
-    use crate::header::Received;
+    use crate::payload::Received;
 
     fn talk() -> Talk {
         let addr: core::net::SocketAddr = ([10, 0, 0, 1], 7946).into();
@@ -846,7 +865,7 @@ mod tests {
         ];
         let inboxes = options.map(|options| talk.open(Instant::ZERO, &[topic], options).unwrap());
         let local = talk.node().local().name().id();
-        let mut state = 1_u64;
+        let (mut state, mut accepted) = (1_u64, 0);
         let mut random = move || {
             state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
             (state >> 33).to_le_bytes()[0]
@@ -868,13 +887,13 @@ mod tests {
                 bytes.extend((0..random() % 20).map(|_| random() % 4));
             }
             let from = MemberId::from_bytes([random() % 3; 8]);
-            let received =
-                Received::decode(from, &bytes, |from, to| Bytes::copy_from_slice(&bytes[from..to]));
+            let received = Received::of_datagram(from, &bytes);
             if let Some(received) = received {
+                accepted += 1;
+                talk.broadcasts.on_datagram(&mut talk.cx, &received);
                 talk.on_received(received);
             }
-            talk.broadcasts.on_payload(&mut talk.cx, from, &bytes);
-            talk.on_farewell(from, &[&[23, u8::try_from(bytes.len()).unwrap()], &bytes[..]].concat());
+
             talk.handle_timeout(Instant::from_nanos(round * 10_000_000));
             for inbox in inboxes {
                 let _delivery = talk.next_delivery(Instant::ZERO, inbox);
@@ -882,6 +901,6 @@ mod tests {
             let mut buf = Vec::new();
             while talk.poll_transmit(&mut buf).is_some() {}
         }
-        assert!(talk.stats().headers_unknown > depth::pick([0, 100]), "{:?}", talk.stats());
+        assert!(accepted > 500, "{accepted}");
     }
 }

@@ -12,23 +12,20 @@
 //! | state | restart | return | failure or leave | end of the tombstone |
 //! |---|---|---|---|---|
 //! | `Lanes::all` | replies are dropped; all else, too, if it had failed | dialled again | kept for ten minutes; a leave drops it | – |
+//! | `Links::line` | keeps its place | the same | skipped at its turn | – |
 //! | `Peers::active`, `Peers::resting` | a new session | the session continues | kept for ten minutes; a leave ends it | dropped ¹ |
-//! | `Schemas::sent` | void | kept | dropped with the session | void ¹ |
-//! | `Windows::epochs`, `Windows::shared`, `TopicWindows::readers` | dropped | start again | dropped | – |
-//! | `SentSeries::firsts` | replaced | kept, so that it counts what it has missed | kept | dropped |
-//! | `Publisher::unconfirmed` | sent to the new process | sent | kept | dropped |
-//! | `Ledger::backlogs`, `InboxQueue::active` | kept until the program has read or answered | the same | the same | the same |
-//! | `LateReads::all` | no longer sent | kept | expires in 13 s | – |
-//! | `HeldNumbers::all` | applied before the next message | kept | applied | – |
-//! | `Requests::by_call`, `Requests::per_member`, `Responder::unsent`, `Index::forwarded` | end with their session | – | the same | – |
-//! | `Responder::traces` | void: each process has other call numbers | kept | kept | void ¹ |
+//! | `Gaps::by_member` | dropped | sent | kept; a leave drops it | dropped |
+//! | `Announced::by_member` | replaced | kept until gossip has brought it | the same | dropped |
+//! | `TopicConfirmations::confirmed` | kept: the join brings the topics | asked again | dropped | – |
+//! | `InboxQueue::active` | kept until the program has read or answered | the same | the same | the same |
+//! | `Requests::by_call`, `Requests::per_member`, `Responder::unsent` | end with their session | – | the same | – |
 //! | `Line::waiting`, `Line::offers` | end with the session | – | the same | – |
 //! | `Index::attempts` | `Lost`, or repeated | – | the same | – |
 //! | `Backlog::services`, `Backlog::deadlines` | sent to the new process | – | routed again | – |
 //! | `CrashLimit::asked` | counts as a crash | counts no longer | a seen exit counts | ends with its call |
 //! | `Links::lost`, `Losses::by_member`, `Lost::by_member` | reported for 30 s, except responses to one that had left | kept until a flush | a leave drops it | dropped |
 //! | `Store::all`, `Store::undelivered`, `Store::announced`, `SyncState::fetched` | by epoch; expire in 10 min | the same | the same | – |
-//! | `Store::origins`, `Inboxes::unsubscribed` | by epoch, so that nothing is delivered or counted twice | kept | kept | kept ¹ |
+//! | `Store::origins` | by epoch, so that nothing is delivered or counted twice | kept | kept | kept ¹ |
 //! | `Copies::entries` | replaced by the new run, or dropped | live again | departed | dropped after `keep_departed` |
 //! | `Fetcher::behind` | a refusal ends | kept | ends after its attempts | – |
 //! | `Handoff::holders`, `Handoff::leaving` | asked again | asked again | dropped | – |
@@ -40,11 +37,10 @@
 //!
 //! | state | why it outlives a process | failure or leave | end of the tombstone |
 //! |---|---|---|---|
-//! | `Publisher::series` | a number is never used twice for a reader that may return | kept | kept ¹ |
-//! | `Ledger::accounts` | it orders the processes of a sender, and rejects late messages | kept | kept ¹ |
 //! | `Losses::waiting`, `Losses::trailing`, `Losses::due`, `Watch::unread`, `Watch::turns` | the program has yet to read it | kept | kept |
-//! | `Inboxes::unreported` | it only hastens a report | kept | kept ¹ |
 //! | `Balance::handlers`, `CircuitBreaker::members` | a restart seldom changes how a worker performs, and the next calls correct it | dropped after a failure | kept ¹ |
+//! | `Full::excess`, `Pauses::by_member` | a crash loop must not fill an inbox without bound | kept until the inbox has room | the same |
+//! | `Publisher::delays`, `Discards::reminders` | they only cause warnings | dropped | – |
 //! | `OtherVersions::members` | one warning is enough | dropped | – |
 //! | `Discards::totals` | the log counts by name | kept | kept ¹ |
 //! | `Offers::ignored` | the owner itself has the latest values | dropped | – |
@@ -59,7 +55,7 @@
 //! `Group::among`, `Group::except`, `OpenCall::owners`, `Response::updates`.
 //!
 //! These end with one input: `Calls::offers`, `Copies::changes`, `Comparison::wanted`, `Comparison::ahead`, `Review::unconfirmed`,
-//! `Step::verdicts`, `Changed::runs`.
+//! `Step::verdicts`, `Changed::runs`, `Forwarding::receivers`, `Plan::routes`.
 
 use alloc::collections::BTreeSet;
 
@@ -73,8 +69,10 @@ impl Talk {
         let callees: BTreeSet<MemberId> = self.calls.peers().collect();
         let (links, mut cx) = self.cx.split_links();
         links.on_members_changed(&mut cx, |member| self.responder.owes(member) || callees.contains(&member));
+        self.cx.prune_topics();
         self.calls.on_members_changed(&mut self.cx);
-        self.publisher.on_members_changed(&self.cx);
+        self.publisher.on_members_changed(&mut self.cx);
+        self.flushes.topics.on_members_changed(&self.cx);
         self.losses.on_members_changed(&self.cx);
         let stranded = self.own_broadcasts.on_members_changed(&self.cx);
         if stranded > 0 {
@@ -85,6 +83,6 @@ impl Talk {
         if let Some(locks) = &mut self.locks {
             locks.on_members_changed(&mut self.cx);
         }
-        self.broadcasts.start_sync(&mut self.cx);
+        self.broadcasts.on_members_changed(&mut self.cx);
     }
 }

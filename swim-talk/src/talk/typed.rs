@@ -51,7 +51,12 @@ impl Talk {
                 Ok(value) => Ok((value, message)),
                 Err(error) => {
                     self.report_unreadable(inbox.id, message.from, &error);
-                    Err(Loss::Unreadable { from: message.from, topic: message.topic, error })
+                    Err(Loss::Unreadable {
+                        from: message.from,
+                        topic: message.topic,
+                        topic_name: message.topic_name,
+                        error,
+                    })
                 }
             },
             Delivery::Lost(loss) => Err(loss),
@@ -116,28 +121,13 @@ impl Talk {
         }
         error
     }
-
-    fn open_named(
-        &mut self,
-        now: Instant,
-        topics: &[(TopicId, &str)],
-        options: SubscribeOptions,
-    ) -> Result<InboxId, RegisterError> {
-        let ids: Vec<TopicId> = topics.iter().map(|&(id, _)| id).collect();
-        let inbox = self.open(now, &ids, options)?;
-        for (_, name) in topics {
-            self.name_inbox(inbox, name);
-        }
-        Ok(inbox)
-    }
 }
 
 /// # Typed: services
 ///
 /// [`close`](Self::close) stops a service.
 impl Talk {
-    /// Serves the requests on topics with the same types. A [one-way message](Self::tell_value) without a subscriber here
-    /// counts as a request whose response is dropped.
+    /// Serves the requests on topics with the same types. A [told message](Self::tell_value) counts as a request whose response is dropped.
     ///
     /// # Errors
     ///
@@ -152,10 +142,8 @@ impl Talk {
         let mut named = Vec::new();
         for topic in topics {
             named.push((topic.request_id(), topic.as_str()));
-            // A one-way message has the schema without the response, and its sender may have left when it is read.
-            self.cx.schemas.add_local(&topic.message_id());
         }
-        let id = self.open_named(now, &named, options.of_service())?;
+        let id = self.open_named(now, &named, options.tells_as_requests())?;
         Ok(TypedService { id, types: PhantomData })
     }
 
@@ -167,7 +155,6 @@ impl Talk {
         now: Instant,
         service: &TypedService<Q, A, F>,
     ) -> Option<(Q, TypedRequest<A, F>)> {
-        self.read_only_requests(service.id);
         loop {
             match service.decode(self.next_delivery(now, service.id)?) {
                 Some((Ok(value), request)) => return Some((value, request)),
@@ -176,14 +163,6 @@ impl Talk {
                 }
                 None => {}
             }
-        }
-    }
-
-    /// Lets a service ignore the messages that run no handler when they arrive. For drivers that read it with
-    /// [`next_delivery`](Self::next_delivery), and skip those.
-    pub(crate) fn read_only_requests(&mut self, service: InboxId) {
-        if let Some(inbox) = self.cx.inboxes.get_mut(service.0) {
-            inbox.read_only_requests();
         }
     }
 

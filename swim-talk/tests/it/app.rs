@@ -111,19 +111,29 @@ impl App {
 
     /// Broadcasts while the send queue to a member is full, so that this member has the only copy.
     pub(crate) fn broadcast_past(&mut self, now: Instant, member: MemberId, body: Bytes) {
-        let (full, mut calls) = (self.talk.stats().queues_full, Vec::new());
-        for len in [50_000, 1_000, 0] {
-            let (before, filler) = (self.talk.stats().queues_full, Bytes::from(vec![0; len]));
-            while self.talk.stats().queues_full == before {
-                // With a topic for each, none has a backlog that would leave room for others.
-                let topic = TopicId::from_raw(1_000 + calls.len() as u64);
-                calls.push(
-                    self.talk.ask(now, Dest::One(member), topic, filler.clone(), CallOptions::new()).unwrap(),
-                );
+        let (zeros, mut calls) = (Bytes::from(vec![0; 128_000]), Vec::new());
+        // Long requests on this topic share the queue of broadcasts.
+        let topic = TopicId::from_raw(1);
+        let fill = |talk: &mut Talk, calls: &mut Vec<CallId>, len| {
+            let before = talk.stats().queues_full;
+            let call =
+                talk.ask(now, Dest::One(member), topic, zeros.slice(..len), CallOptions::new()).unwrap();
+            let fits = talk.stats().queues_full == before;
+            if fits {
+                calls.push(call);
+            } else {
+                talk.cancel(now, call);
             }
-        }
+            fits
+        };
+
+        while fill(&mut self.talk, &mut calls, 63_000) {}
+        // The last one is replaced by the longest that fits.
+        self.talk.cancel(now, calls.pop().unwrap());
+        assert!((63_000..127_000).rev().step_by(16).any(|len| fill(&mut self.talk, &mut calls, len)));
+        let full = self.talk.stats().queues_full;
         self.talk.broadcast(now, NEWS, body).unwrap();
-        assert_eq!(self.talk.stats().queues_full, full + 4);
+        assert_eq!(self.talk.stats().queues_full, full + 1);
         for call in calls {
             self.talk.cancel(now, call);
         }
@@ -341,7 +351,8 @@ pub(crate) fn node(number: usize, run: u64, keyring: Keyring, seed: [u8; 32], no
     let name = Name::new(&format!("m{number}")).unwrap();
     let cluster = ClusterId::from_name("talk");
     let date = u64::try_from((DATE + now.since(Instant::ZERO)).as_millis()).unwrap();
-    let local = Local { cluster, name, addr: addr(number), epoch: Epoch::new(date + run).unwrap() };
+    let local =
+        Local { cluster, name, addr: addr(number), epoch: Epoch::new(date.wrapping_add(run)).unwrap() };
     let mut node = Node::new(Config::lan(), local, keyring, seed, now).unwrap();
     node.join(now, &[addr(0), addr(1)]);
     node

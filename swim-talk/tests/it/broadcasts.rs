@@ -138,7 +138,10 @@ fn the_loss_of_a_first_broadcast_is_reported() {
     cluster.network.isolate(nodes[1]);
     run(&mut cluster, ms(15_000));
     let app = cluster.app(nodes[1]);
-    assert_eq!(app.delivered[0].1, Delivery::Lost(Loss::Missed { from: id(0), topic: NEWS, count: 1 }));
+    assert_eq!(
+        app.delivered[0].1,
+        Delivery::Lost(Loss::Missed { from: id(0), topic: NEWS, topic_name: None, count: 1 })
+    );
     assert_eq!(app.bodies(), ["news"]);
 }
 
@@ -251,7 +254,7 @@ fn a_member_learns_how_many_broadcasts_it_has_missed() {
     run_until_whole(&mut cluster, 4);
     run(&mut cluster, ms(20_000));
     let delivered = &cluster.app(nodes[3]).delivered;
-    let missed = Delivery::Lost(Loss::Missed { from: id(1), topic: NEWS, count: 44 });
+    let missed = Delivery::Lost(Loss::Missed { from: id(1), topic: NEWS, topic_name: None, count: 44 });
     assert_eq!((delivered.len(), &delivered[1].1), (2 + 256, &missed));
     assert_eq!(cluster.app(nodes[3]).bodies()[1], "45");
 }

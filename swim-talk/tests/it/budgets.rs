@@ -67,7 +67,8 @@ fn a_stream_and_the_messages_on_its_topic_have_4_mib_each_whichever_comes_first(
                 [fill_with_messages(app, now), fill_with_parts(app, now, request)]
             }
         };
-        assert_eq!(cluster.with(nodes[1], fill), Some([4_100_000; 2]));
+        let filled = cluster.with(nodes[1], fill).unwrap();
+        assert!(filled.iter().all(|bytes| bytes.abs_diff(4 * MIB) < 200_000), "{filled:?}");
     }
 }
 
@@ -150,13 +151,14 @@ fn a_subscriber_reports_its_reads_while_all_its_queues_are_full() {
 }
 
 #[test]
-fn a_short_message_reaches_an_idle_member_while_the_queues_to_others_are_full() {
+fn a_long_and_a_short_message_reach_an_idle_member_while_the_queues_to_others_are_full() {
     let (mut cluster, nodes) = with_slow_subscribers(6);
     exceed_total(&mut cluster, nodes[0]);
+    assert_eq!(cluster.tell(nodes[0], Dest::One(id(1)), NEWS, bytes(MIB)), Ok(1));
     assert_eq!(cluster.tell(nodes[0], Dest::One(id(1)), NEWS, bytes(MIB)), Err(SendError::Full));
     assert_eq!(cluster.tell(nodes[0], Dest::One(id(1)), NEWS, "short".into()), Ok(1));
-    run(&mut cluster, ms(200));
-    assert_eq!(cluster.app(nodes[1]).bodies(), ["short"]);
+    run(&mut cluster, ms(2_000));
+    assert!(cluster.app(nodes[1]).bodies() == [bytes(MIB), "short".into()]);
 }
 
 #[test]

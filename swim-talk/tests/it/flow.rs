@@ -29,7 +29,7 @@ fn account(app: &App, from: usize) -> (u64, u64) {
                 assert!(last < Some(number), "{number} behind {last:?}");
                 (delivered, last) = (delivered + 1, Some(number));
             }
-            Delivery::Lost(Loss::Missed { from: sender, topic, count })
+            Delivery::Lost(Loss::Missed { from: sender, topic, count, .. })
                 if *sender == id(from) && *topic == TOPIC =>
             {
                 missed += count;
@@ -65,7 +65,7 @@ fn publish_burst(cluster: &mut Cluster<App>, node: NodeId, bodies: &[Bytes]) -> 
 fn with_slow_reader(seed: u64, size: usize) -> (Cluster<App>, Vec<NodeId>) {
     let (mut cluster, nodes, _) = cluster(seed, size);
     cluster.with(nodes[size - 1], |app, now| {
-        app.open(now, &[TOPIC], SubscribeOptions::new().when_full(WhenFull::Wait));
+        app.open(now, &[TOPIC], SubscribeOptions::new().max_bytes(1 << 20));
         app.reads = false;
     });
     run(&mut cluster, ms(3_000));
@@ -79,7 +79,7 @@ fn every_message_is_delivered_or_reported_as_missed() {
         let policies = [WhenFull::DropOldest, WhenFull::DropNewest, WhenFull::DropOldest, WhenFull::Wait];
         account_for_all(seed, cluster(seed, 4), policies);
     }
-    // With forwarded messages, whose forwarder may fail.
+    // With more receivers than a broadcast has.
     for seed in 6..12 {
         let policies =
             [WhenFull::DropOldest, WhenFull::DropNewest, WhenFull::DropOldest, WhenFull::DropNewest];
@@ -140,11 +140,15 @@ fn account_for_all(seed: u64, (mut cluster, nodes, _): Members, policies: [WhenF
 }
 
 #[depth::large_test]
-fn a_slow_reader_does_not_delay_other_members() {
+fn a_slow_reader_that_drops_messages_does_not_delay_other_members() {
     let (mut cluster, nodes, _) = cluster(41, 4);
+    for &node in &nodes[1..] {
+        cluster.open(node, &[TOPIC], SubscribeOptions::new().when_full(WhenFull::DropOldest));
+    }
     cluster.with(nodes[3], |app, _| app.reads = false);
+    run(&mut cluster, ms(3_000));
     for number in 0..20_000_u64 {
-        cluster.tell(nodes[0], Dest::All, NEWS, body(number, 500)).unwrap();
+        cluster.tell(nodes[0], Dest::All, TOPIC, body(number, 500)).unwrap();
         if number % 30 == 0 {
             run(&mut cluster, ms(1));
         }
@@ -153,18 +157,8 @@ fn a_slow_reader_does_not_delay_other_members() {
     let read = |number: usize| cluster.app(nodes[number]).bodies().len();
     assert_eq!([read(1), read(2), read(3)], [20_000, 20_000, 0]);
     cluster.read(nodes[3]);
-    let slow = cluster.app(nodes[3]);
-    let missed: u64 = slow
-        .delivered
-        .iter()
-        .map(
-            |(_, delivery)| {
-                if let Delivery::Lost(Loss::Missed { count, .. }) = delivery { *count } else { 0 }
-            },
-        )
-        .sum();
-    assert_eq!(slow.bodies().len() as u64 + missed, 20_000);
-    assert!(slow.bodies().len() > 5_000 && missed > 5_000);
+    let (delivered, missed) = account(cluster.app(nodes[3]), 0);
+    assert!(delivered + missed == 20_000 && delivered > 5_000 && missed > 5_000, "{delivered}, {missed}");
 }
 
 #[depth::large_test]
@@ -183,7 +177,7 @@ fn an_inbox_with_backpressure_loses_no_message() {
             Err(_) => refused += 1,
         }
         let read = cluster.app(nodes[1]).bodies().len() as u64;
-        assert!((number - read) * 10_000 <= 1 << 20, "more than a window is unread");
+        assert!((number - read) * 10_000 <= 1 << 20, "more is unread than one round trip brings");
         // It reads for 20 ms of every second.
         cluster.with(nodes[1], |app, now| {
             app.reads = round % 1_000 < 20;
@@ -197,27 +191,6 @@ fn an_inbox_with_backpressure_loses_no_message() {
     for node in &nodes[1..] {
         assert_eq!(account(cluster.app(*node), 0), (number, 0));
     }
-}
-
-#[test]
-fn a_subscriber_that_does_not_read_for_ten_seconds_is_skipped() {
-    let (mut cluster, nodes) = with_slow_reader(43, 2);
-    let mut sent = 0;
-    let mut tell = |cluster: &mut Cluster<App>| {
-        let told = cluster.tell(nodes[0], Dest::All, TOPIC, body(sent + 1, 100_000));
-        sent += u64::from(told == Ok(1));
-        told
-    };
-    while tell(&mut cluster).is_ok() {}
-    run(&mut cluster, ms(10_000));
-    assert_eq!(tell(&mut cluster), Err(SendError::Full));
-    run(&mut cluster, ms(1_100));
-    (0..50).for_each(|_| assert!(tell(&mut cluster).is_ok()));
-    cluster.read(nodes[1]);
-    run(&mut cluster, ms(1_000));
-    (0..5).for_each(|_| assert!(tell(&mut cluster).is_ok()));
-    run(&mut cluster, ms(1_000));
-    assert_eq!(account(cluster.app(nodes[1]), 0), (sent - 50, 50));
 }
 
 #[test]
@@ -282,10 +255,9 @@ fn publishers_wait_for_a_program_that_confirms_that_it_reads_what_it_has_taken()
 fn an_inbox_treats_a_burst_like_single_messages() {
     let inboxes = [
         SubscribeOptions::new(),
-        SubscribeOptions::new().when_full(WhenFull::Wait),
-        SubscribeOptions::new().max_messages(333),
+        SubscribeOptions::new().max_messages(333).when_full(WhenFull::DropOldest),
         SubscribeOptions::new().max_messages(333).when_full(WhenFull::DropNewest),
-        SubscribeOptions::new().max_bytes(50_000),
+        SubscribeOptions::new().max_bytes(50_000).when_full(WhenFull::DropOldest),
         SubscribeOptions::new().max_bytes(50_000).when_full(WhenFull::DropNewest),
         SubscribeOptions::new().coalesce(),
     ];
@@ -325,22 +297,6 @@ fn an_inbox_treats_a_burst_like_single_messages() {
 }
 
 #[test]
-fn a_burst_ends_at_the_window_of_its_subscriber() {
-    let bodies: Vec<Bytes> = (1..=20_000).map(|number| body(number, 100)).collect();
-    let (mut cluster, nodes) = with_slow_reader(61, 2);
-    assert_eq!(publish_burst(&mut cluster, nodes[0], &bodies[..1]), 1);
-    run(&mut cluster, ms(100));
-    let mut sent = 1 + publish_burst(&mut cluster, nodes[0], &bodies[1..]);
-    assert_eq!(sent, (1 << 20) / (100 + 64));
-    cluster.read(nodes[1]);
-    for _ in 0..10 {
-        run(&mut cluster, ms(200));
-        sent += publish_burst(&mut cluster, nodes[0], &bodies[sent..]);
-    }
-    assert_eq!(account(cluster.app(nodes[1]), 0), (20_000, 0));
-}
-
-#[test]
 fn a_burst_that_is_queued_when_its_link_breaks_takes_a_relay() {
     let bodies: Vec<Bytes> = (1..=5_000).map(|number| body(number, 100)).collect();
     let (mut cluster, nodes, _) = cluster(62, 3);
@@ -351,9 +307,7 @@ fn a_burst_that_is_queued_when_its_link_breaks_takes_a_relay() {
     cluster.network.add_rule(Firewall::datagrams_only(Paths::between(&[vec![nodes[0]], vec![nodes[2]]])));
     assert_eq!(publish_burst(&mut cluster, nodes[0], &bodies[1..]), 4_999);
     run(&mut cluster, ms(180_000));
-    let (delivered, missed) = account(cluster.app(nodes[2]), 0);
-    assert_eq!(delivered + missed, 5_000);
-    assert!(delivered > 2_500, "{missed} messages were missed");
+    assert_eq!(account(cluster.app(nodes[2]), 0), (5_000, 0));
 }
 
 #[test]
@@ -361,7 +315,7 @@ fn publishers_skip_an_inbox_that_is_not_read_even_if_another_one_is() {
     let (mut cluster, nodes, _) = cluster(58, 2);
     cluster.with(nodes[1], |app, now| {
         app.reads = false;
-        (0..2).for_each(|_| app.open(now, &[TOPIC], SubscribeOptions::new().when_full(WhenFull::Wait)));
+        (0..2).for_each(|_| app.open(now, &[TOPIC], SubscribeOptions::new().max_messages(20)));
     });
     run(&mut cluster, ms(3_000));
     let mut sent = 0;
@@ -371,7 +325,7 @@ fn publishers_skip_an_inbox_that_is_not_read_even_if_another_one_is() {
         cluster.with(nodes[1], |app, now| app.talk.next_delivery(now, *app.inboxes.last().unwrap()));
         run(&mut cluster, ms(100));
     }
-    assert!(sent > 120, "{sent} sent in 30 s");
+    assert!((190..220).contains(&sent), "{sent} sent in 30 s");
 }
 
 /// Publishes a message, and repeats that while a subscriber applies backpressure.
@@ -514,7 +468,7 @@ fn a_subscriber_learns_what_it_missed_however_late_the_links_of_the_sender_resum
 }
 
 #[test]
-fn lost_messages_are_reported_when_connections_are_stable_again() {
+fn a_message_arrives_when_connections_are_stable_again() {
     for seed in depth::cases(53..61) {
         let (mut cluster, nodes, _) = cluster(seed, 3);
         for &node in &nodes[1..] {
@@ -532,8 +486,7 @@ fn lost_messages_are_reported_when_connections_are_stable_again() {
         cluster.network.set_streams(StreamFaults::default());
         run(&mut cluster, ms(40_000));
         for &node in &nodes[1..] {
-            let (delivered, missed) = account(cluster.app(node), 0);
-            assert_eq!(delivered + missed, 2, "seed {seed}: {delivered} arrived, {missed} are missed");
+            assert_eq!(account(cluster.app(node), 0), (2, 0), "seed {seed}");
         }
     }
 }
@@ -547,32 +500,6 @@ fn a_long_message_is_stored_behind_an_unread_short_one() {
     cluster.read(nodes[1]);
     run(&mut cluster, ms(1_000));
     assert_eq!(account(cluster.app(nodes[1]), 0), (2, 0));
-}
-
-#[test]
-fn backpressure_continues_after_the_last_messages_were_lost() {
-    let (mut cluster, nodes) = with_slow_reader(54, 2);
-    let mut sent = 0;
-    let mut tell = |cluster: &mut Cluster<App>| {
-        let told = cluster.tell(nodes[0], Dest::All, TOPIC, body(sent + 1, 100_000));
-        sent += u64::from(told == Ok(1));
-        told == Ok(1)
-    };
-    // Each broken connection opens a new window for the sender, until the inbox accepts no more.
-    for _ in 0..4 {
-        while tell(&mut cluster) {}
-        run(&mut cluster, ms(100));
-        cluster.network.set_streams(StreamFaults { reset: 1.0, ..StreamFaults::default() });
-        cluster.tell(nodes[0], Dest::One(id(1)), TOPIC, body(0, 8)).unwrap();
-        run(&mut cluster, ms(50));
-        cluster.network.set_streams(StreamFaults::default());
-        run(&mut cluster, ms(2_000));
-    }
-    while tell(&mut cluster) {}
-    run(&mut cluster, ms(1_000));
-    cluster.read(nodes[1]);
-    run(&mut cluster, ms(1_000));
-    assert!((0..5).all(|_| tell(&mut cluster)), "the reader has read everything, and its sender waits");
 }
 
 #[depth::large_test]
@@ -631,7 +558,7 @@ fn copies_for_one_relay_fit_its_queue_together() {
 
 /// Neither the sender nor the member that relays for it can reach the new address at first.
 #[test]
-fn a_reader_learns_that_a_relay_has_lost_the_first_message() {
+fn messages_follow_a_reader_to_its_new_address() {
     for seed in depth::cases(0..20) {
         let (mut cluster, nodes, _) = cluster(seed, 5);
         cluster.open(nodes[1], &[TOPIC], SubscribeOptions::new());
@@ -652,13 +579,12 @@ fn a_reader_learns_that_a_relay_has_lost_the_first_message() {
         run(&mut cluster, ms(200));
         cluster.with(nodes[1], |app, now| app.talk.advertise(now, &addr(300)).unwrap());
         run(&mut cluster, ms(30_000));
-        let (delivered, missed) = account(cluster.app(nodes[1]), 4);
-        assert_eq!(delivered + missed, 5, "seed {seed}: {delivered} arrived, {missed} are missed");
+        assert_eq!(account(cluster.app(nodes[1]), 4), (5, 0), "seed {seed}");
     }
 }
 
 #[depth::large_test]
-fn a_reader_learns_what_it_missed_while_no_member_could_connect_to_it() {
+fn messages_wait_while_no_member_can_connect_to_their_reader() {
     for (seed, blocked) in [(0, 5_000), (1, 20_000), (2, 60_000), (3, 120_000)] {
         let (mut cluster, nodes, _) = cluster(seed, 5);
         cluster.open(nodes[1], &[TOPIC], SubscribeOptions::new());
@@ -672,8 +598,7 @@ fn a_reader_learns_what_it_missed_while_no_member_could_connect_to_it() {
         cluster.network.clear_rules();
         cluster.tell(nodes[0], Dest::All, TOPIC, body(2, 8)).unwrap();
         run(&mut cluster, ms(30_000));
-        let (delivered, missed) = account(cluster.app(nodes[1]), 0);
-        assert_eq!(delivered + missed, 2, "{blocked} ms: {delivered} arrived, {missed} are missed");
+        assert_eq!(account(cluster.app(nodes[1]), 0), (2, 0), "{blocked} ms");
     }
 }
 

@@ -363,7 +363,7 @@ fn a_worker_that_reads_its_inbox_seldom_gets_all_jobs() {
 }
 
 #[test]
-fn messages_to_a_served_topic_run_in_its_slots_unless_they_have_a_subscriber() {
+fn messages_to_a_served_topic_run_in_its_slots_also_beside_a_subscriber() {
     let mut queue = Queue::new(8, 2, 0, 0);
     queue.serve(1, SubscribeOptions::new().max_active(2).messages_as_requests());
     queue.run(2_000);
@@ -383,7 +383,7 @@ fn messages_to_a_served_topic_run_in_its_slots_unless_they_have_a_subscriber() {
     tell(&mut queue, Dest::All);
     queue.run(2_000);
     let worker = queue.cluster.app(queue.nodes[1]);
-    assert_eq!((worker.served, worker.bodies().len()), (5, 1));
+    assert_eq!((worker.served, worker.bodies().len()), (6, 1));
 }
 
 #[test]
@@ -425,6 +425,7 @@ fn a_told_message_runs_a_handler_and_a_published_one_only_on_request() {
 fn published_messages_neither_wait_for_a_busy_handler_nor_hold_up_a_leave() {
     let mut queue = Queue::new(9, 2, 0, 0);
     queue.serve(1, SubscribeOptions::new().max_active(1).tells_as_requests());
+    queue.cluster.open(queue.nodes[1], &[JOBS], SubscribeOptions::new().messages_only());
     queue.run(2_000);
     queue.submit(0, 1, ms(3_000));
     queue.run(100);

@@ -226,9 +226,14 @@ fn a_flush_takes_a_round_trip_and_ignores_later_messages() {
 
 #[test]
 fn a_message_that_a_full_queue_has_dropped_fails_one_flush_however_late() {
+    const VIDEO: TopicId = TopicId::new("test/video", "raw");
     let (mut cluster, nodes, _) = slow_cluster(7, TEN_MBIT);
-    for _ in 0..6 {
-        cluster.tell(nodes[0], Dest::All, NEWS, body(1_000_000)).unwrap();
+    for &node in &nodes[1..] {
+        cluster.open(node, &[VIDEO], SubscribeOptions::new().when_full(WhenFull::DropOldest));
+    }
+    run(&mut cluster, ms(2_000));
+    for _ in 0..8 {
+        cluster.tell(nodes[0], Dest::All, VIDEO, body(1_000_000)).unwrap();
     }
     run(&mut cluster, ms(600_000));
     let error = flush(&mut cluster, nodes[0], ms(1_000)).1.unwrap_err();
@@ -355,7 +360,7 @@ fn what_a_member_does_before_its_join_has_its_effect_after_it() {
 #[test]
 fn messages_from_before_the_join_obey_backpressure_and_keep_their_order() {
     let (mut cluster, nodes, runs) = cluster(11, 2);
-    cluster.open(nodes[0], &[NEWS], SubscribeOptions::new().when_full(WhenFull::Wait));
+    cluster.open(nodes[0], &[NEWS], SubscribeOptions::new().max_messages(10));
     cluster.with(nodes[0], |app, _| app.reads = false);
     run(&mut cluster, ms(2_000));
     let script = script(&mut cluster, &runs);

@@ -181,3 +181,17 @@ fn a_later_value_in_a_coalescing_inbox_does_not_hide_a_lost_broadcast_on_another
         assert_eq!(members.read()[0], (1, 1), "{later}");
     }
 }
+
+#[test]
+fn broadcasts_that_have_all_expired_during_a_partition_are_reported() {
+    for (before, after) in [(0, 0), (2, 0), (0, 1), (2, 1)] {
+        let mut members = Members::new(0);
+        members.broadcast((0..before).map(|_| BUSY));
+        members.cluster.network.isolate(members.reader);
+        run(&mut members.cluster, ms(30_000));
+        members.broadcast([BUSY; 3]);
+        run(&mut members.cluster, ms(601_000));
+        members.broadcast_while_cut_off((0..after).map(|_| BUSY));
+        assert_eq!(members.read()[0], (before + after, 3), "{before} before, {after} after");
+    }
+}

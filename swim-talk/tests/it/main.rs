@@ -2,6 +2,7 @@
 
 mod app;
 mod backlog;
+mod backpressure;
 mod balance;
 mod broadcasts;
 mod budgets;
@@ -10,6 +11,7 @@ mod cancellations;
 mod cut_off;
 mod departed;
 mod determinism;
+mod fan_out;
 mod flow;
 mod handoffs;
 mod idle;

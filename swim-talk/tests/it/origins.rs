@@ -188,7 +188,10 @@ fn a_run_waits_until_a_gap_in_the_run_before_it_is_given_up() {
     start_tool(&mut cluster, tool, TODAY, 3);
     assert!(run_until_read(&mut cluster, reader, 4) <= ms(11_100));
     let app = cluster.app(reader);
-    assert_eq!(app.delivered[1].1, Delivery::Lost(Loss::Missed { from: id(TOOL), topic: NEWS, count: 1 }));
+    assert_eq!(
+        app.delivered[1].1,
+        Delivery::Lost(Loss::Missed { from: id(TOOL), topic: NEWS, topic_name: None, count: 1 })
+    );
     assert_eq!(app.bodies(), ["0", "2", "3"]);
 }
 

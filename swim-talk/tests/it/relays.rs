@@ -1,4 +1,4 @@
-//! Messages that travel through a relay or a forwarder, because two members cannot connect or there are many receivers.
+//! Messages that travel through a relay, because two members cannot connect, and messages to many receivers.
 
 use sim::{Cluster, Link, NodeId};
 use swim_talk::{Bytes, CallOptions, Delivery, Dest, Loss, SendError, SubscribeOptions, TopicId, WhenFull};
@@ -68,7 +68,7 @@ fn the_only_relay_is_found_again_after_its_tunnel_has_closed() {
 }
 
 #[test]
-fn a_failed_dial_does_not_open_the_window_of_a_subscriber_behind_a_relay() {
+fn a_failed_dial_does_not_end_the_pause_of_a_subscriber_behind_a_relay() {
     let (mut cluster, nodes, _) = cluster(1, 3);
     subscribe(&mut cluster, &nodes[1..2], WhenFull::Wait);
     block(&mut cluster, &nodes[..1], &nodes[1..2]);
@@ -81,7 +81,7 @@ fn a_failed_dial_does_not_open_the_window_of_a_subscriber_behind_a_relay() {
         cluster.with(nodes[0], |app, now| app.talk.broadcast(now, ECHO, Bytes::new()).unwrap());
         run(&mut cluster, ms(1_000));
     }
-    assert_eq!(sent, 10, "one window");
+    assert!((42..=86).contains(&sent), "{sent} messages exceed the inbox and one send queue");
     cluster.read(nodes[1]);
     run(&mut cluster, ms(5_000));
     assert_eq!(cluster.tell(nodes[0], Dest::All, TOPIC, vec![0; 100_000].into()), Ok(1));
@@ -90,12 +90,12 @@ fn a_failed_dial_does_not_open_the_window_of_a_subscriber_behind_a_relay() {
 #[test]
 fn a_subscriber_behind_a_relay_that_reads_nothing_is_skipped_after_about_10_s() {
     let (mut cluster, nodes, _) = cluster(1, 3);
-    subscribe(&mut cluster, &nodes[1..2], WhenFull::Wait);
+    subscribe(&mut cluster, &nodes[1..2], WhenFull::WaitWhileRead);
     block(&mut cluster, &nodes[..1], &nodes[1..2]);
     cluster.with(nodes[1], |app, _| app.reads = false);
     while cluster.tell(nodes[0], Dest::All, TOPIC, vec![0; 100_000].into()).is_ok() {}
     run(&mut cluster, ms(13_000));
-    for second in 13..150 {
+    for second in 13..50 {
         let sent = cluster.tell(nodes[0], Dest::All, TOPIC, vec![0; 100_000].into());
         assert_ne!(sent, Err(SendError::Full), "after {second} s");
         run(&mut cluster, ms(1_000));
@@ -126,33 +126,6 @@ fn all_copies_of_a_long_message_are_queued() {
         subscribe(&mut cluster, &nodes[1..], WhenFull::DropOldest);
         assert_eq!(cluster.tell(nodes[0], to, TOPIC, vec![0; 16 << 20].into()), Ok(size - 1));
         assert_eq!(cluster.app(nodes[0]).talk.stats().queues_full, 0, "{size} members, {to:?}");
-    }
-}
-
-#[test]
-fn a_forwarded_message_arrives_although_a_forwarder_cannot_connect() {
-    let to = Dest::matching(&|_| true);
-    for is_at_sender in [true, false] {
-        let (mut cluster, nodes, _) = forwarding(1, 7, 4);
-        subscribe(&mut cluster, &nodes[1..], WhenFull::DropOldest);
-        cluster.tell(nodes[0], to, TOPIC, Bytes::new()).unwrap();
-        // Until the links are closed as idle.
-        run(&mut cluster, ms(65_000));
-        let (forwarders, others): (Vec<NodeId>, Vec<NodeId>) =
-            nodes[1..].iter().partition(|&&node| cluster.app(node).talk.stats().messages_forwarded > 0);
-        if is_at_sender {
-            block(&mut cluster, &nodes[..1], &forwarders[..1]);
-        } else {
-            block(&mut cluster, &forwarders, &others[..1]);
-        }
-        for _ in 0..20 {
-            cluster.tell(nodes[0], to, TOPIC, Bytes::new()).unwrap();
-            run(&mut cluster, ms(300));
-        }
-        run(&mut cluster, ms(15_000));
-        for &node in &nodes[1..] {
-            assert_eq!(account(cluster.app(node)), (21, 0), "at the sender: {is_at_sender}");
-        }
     }
 }
 

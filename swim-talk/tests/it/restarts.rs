@@ -27,13 +27,9 @@ fn stop_serving(cluster: &mut Cluster<App>, node: NodeId) {
 #[test]
 fn a_patient_call_is_answered_when_the_only_server_serves_again() {
     for to in [Dest::owner("key"), Dest::One(id(1)), Dest::Any] {
-        // Without gossip, the caller sees no change of the topics at all.
-        for (pause, has_gossip) in [(30, true), (300, true), (2_000, true), (30, false)] {
-            println!("{to:?} after {pause} ms, with gossip: {has_gossip}");
+        for pause in [30, 300, 2_000] {
+            println!("{to:?} after {pause} ms");
             let (mut cluster, nodes, runs) = cluster(300, 2);
-            if !has_gossip {
-                cluster.network.add_rule(|_, _, _, _: &[u8]| Verdict::Drop);
-            }
             let call = cluster.ask(nodes[0], to, ECHO, "hi", CallOptions::keep_trying(ms(30_000)));
             stop_serving(&mut cluster, nodes[1]);
             run(&mut cluster, ms(pause));

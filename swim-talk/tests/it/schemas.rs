@@ -305,12 +305,12 @@ fn a_schema_is_sent_once_to_each_process() {
     assert!(extra < 100 * 16, "{extra} bytes");
 }
 
-/// Sends a value whose schema its reader has evicted. The reader then requests it, as from a sender of an earlier release.
-fn send_without_schema(seed: u64) -> (Cluster<App>, Vec<sim::NodeId>) {
+#[test]
+fn hundreds_of_schemas_of_one_sender_do_not_displace_that_of_another() {
     macro_rules! arrays {
         ($($len:literal)*) => { [$(Schema::of::<[u8; $len]>().unwrap(), Schema::of::<[i8; $len]>().unwrap()),*] };
     }
-    let (mut cluster, nodes, _) = readers(seed, 3);
+    let (mut cluster, nodes, _) = readers(211, 3);
     let send = |cluster: &mut Cluster<App>| {
         cluster.tell(nodes[0], Dest::One(id(1)), topic::<next::Order>(), vec![1].into()).unwrap()
     };
@@ -324,26 +324,8 @@ fn send_without_schema(seed: u64) -> (Cluster<App>, Vec<sim::NodeId>) {
     }
     run(&mut cluster, ms(2_000));
     send(&mut cluster);
-    // The message has arrived, and the request for the schema is on its way.
     run(&mut cluster, ms(45));
-    assert_eq!(delivered(&cluster, nodes[1]).len(), 1);
-    (cluster, nodes)
-}
-
-#[test]
-fn a_reader_requests_a_schema_that_it_lacks() {
-    let (mut cluster, nodes) = send_without_schema(211);
-    run(&mut cluster, ms(1_000));
     assert!(matches!(&delivered(&cluster, nodes[1])[..], [Ok(_), Ok(_)]));
-}
-
-#[test]
-fn a_value_is_rejected_if_its_sender_fails_before_it_has_sent_the_schema() {
-    let (mut cluster, nodes) = send_without_schema(212);
-    cluster.crash(nodes[0]);
-    run(&mut cluster, ms(10_000));
-    let delivered = delivered(&cluster, nodes[1]);
-    assert!(matches!(&delivered[..], [Ok(_), Err(why)] if why.contains("its sender left")), "{delivered:?}");
 }
 
 fn schema<T: DeserializeOwned>() -> String {

@@ -1,11 +1,10 @@
-//! A series of messages belongs to one process of its sender, and each loss is reported in its place.
+//! The messages of one sender keep their order, also across its restarts, and each loss is reported in its place.
 
 use std::time::Duration;
 
 use sim::fault::{Firewall, Paths};
 use sim::{Cluster, NodeId};
 use swim_core::{ClusterId, Config, Epoch, Instant, Local, Member, Name, Node};
-use swim_talk::internal::SubscribeInternals as _;
 use swim_talk::{
     Bytes, Delivery, Dest, InboxId, Loss, Raw, SendError, SubscribeOptions, Talk, TalkConfig, Topic, TopicId,
     WhenFull,
@@ -48,6 +47,10 @@ fn process(config: TalkConfig, number: usize, epoch: u64, seed: [u8; 32], now: I
 
 fn waits() -> SubscribeOptions {
     SubscribeOptions::new().when_full(WhenFull::Wait)
+}
+
+fn drops() -> SubscribeOptions {
+    SubscribeOptions::new().when_full(WhenFull::DropOldest)
 }
 
 impl Members {
@@ -166,7 +169,7 @@ fn the_messages_of_a_sender_that_restarts_after_months_arrive() {
 
 /// The first message of the new process reaches some subscribers before the news of its start.
 #[test]
-fn the_forwarded_messages_of_a_sender_that_restarts_after_months_arrive() {
+fn the_messages_of_a_sender_that_restarts_after_months_arrive_before_the_gossip() {
     let mut config = TalkConfig::default();
     config.max_direct = 2;
     let mut members = Members::start(config, 8, 30 * DAY);
@@ -214,16 +217,17 @@ fn short_runs_of_a_publisher_lose_nothing_at_a_subscriber_with_backpressure() {
     assert_eq!(members.read_all(), messages(1..=12));
 }
 
-#[depth::large_test]
+#[test]
 fn a_publisher_in_a_crash_loop_fills_a_bounded_part_of_an_inbox_with_backpressure() {
-    for (options, expected) in [(waits(), (32, 18)), (waits().max_bytes(64 << 20), (50, 0))] {
-        let mut members = Members::new(PREFIX, options);
-        for number in 0..50 {
-            members.publish(TopicId::new(&format!("series/{number}"), "raw"), 1, 1 << 20);
-            members.restart(SENDER);
+    let mut members = Members::new(TOPIC, waits().max_messages(2));
+    for _ in 0..10 {
+        while members.tell(Dest::All, TOPIC, 8).is_ok() {
+            members.run(200);
         }
-        assert_eq!(totals(&members.read_all()), expected);
+        members.restart(SENDER);
     }
+    // Each process sends one message before it learns of the pause.
+    assert_eq!(members.read_all(), messages(1..=11));
 }
 
 #[test]
@@ -244,7 +248,7 @@ fn a_full_inbox_counts_the_lost_messages_of_each_run_of_a_sender() {
 
 #[test]
 fn a_loss_on_a_quiet_topic_is_reported_in_its_place_beside_a_busy_one() {
-    let mut members = Members::new(PREFIX, SubscribeOptions::new().max_messages(2));
+    let mut members = Members::new(PREFIX, drops().max_messages(2));
     members.publish(OTHER, 1, 8);
     members.publish(TOPIC, 2, 8);
     assert_eq!(members.read_all(), [Item::Missed(1), Item::Message(2), Item::Message(3)]);
@@ -260,7 +264,7 @@ fn a_loss_on_a_quiet_topic_is_reported_in_its_place_beside_a_busy_one() {
 
 #[test]
 fn losses_on_many_topics_do_not_keep_a_slow_subscriber_from_its_messages() {
-    let mut members = Members::new(PREFIX, SubscribeOptions::new().max_messages(2));
+    let mut members = Members::new(PREFIX, drops().max_messages(2));
     let mut items = Vec::new();
     for number in 0..200 {
         members.tell(Dest::All, TopicId::new(&format!("series/{number}"), "raw"), 8).unwrap();
@@ -302,7 +306,7 @@ fn the_next_process_of_a_skipped_subscriber_gets_all_messages() {
 fn messages_to_matching_members_that_do_not_fit_the_send_queue_are_reported_as_missed() {
     let is_first = |member: &Member<'_>| member.name().id() == id(0);
     for to in [Dest::All, Dest::Where(&is_first), Dest::Nearest(1)] {
-        let mut members = Members::new(TOPIC, SubscribeOptions::new().max_bytes(usize::MAX));
+        let mut members = Members::new(TOPIC, drops().max_bytes(usize::MAX));
         let body = members.body(500_000);
         members.cluster.with(members.nodes[SENDER], |app, now| {
             for _ in 0..20 {
@@ -312,18 +316,6 @@ fn messages_to_matching_members_that_do_not_fit_the_send_queue_are_reported_as_m
         members.run(1_000);
         let (delivered, missed) = totals(&members.read_all());
         assert!(missed > 0 && delivered + missed == 20, "{to:?}: {delivered} arrived, {missed} are missed");
-    }
-}
-
-#[test]
-fn an_inbox_with_backpressure_holds_as_many_messages_by_name_as_any_other() {
-    for options in [SubscribeOptions::new(), waits()] {
-        let mut members = Members::new(TOPIC, options);
-        for _ in 0..45 {
-            assert_eq!(members.tell(Dest::One(id(0)), TOPIC, 100_000), Ok(1));
-            members.run(10);
-        }
-        assert_eq!(totals(&members.read_all()), (41, 4), "{options:?}");
     }
 }
 
@@ -342,25 +334,6 @@ fn a_message_that_is_longer_than_an_inbox_arrives_with_the_short_ones_around_it(
 }
 
 #[test]
-fn published_messages_take_no_room_from_the_jobs_of_an_inbox() {
-    for when_full in [WhenFull::DropOldest, WhenFull::DropNewest] {
-        let options = SubscribeOptions::new().max_messages(4).when_full(when_full).tells_as_requests();
-        let mut members = Members::new(TOPIC, options);
-        for _ in 0..4 {
-            members.tell(Dest::One(id(0)), TOPIC, 8).unwrap();
-            members.cluster.with(members.nodes[SENDER], |app, now| {
-                app.talk.publish(now, TOPIC, "", vec![0; 8].into()).unwrap();
-            });
-            members.run(10);
-        }
-        let mut items = members.read_all();
-        assert_eq!(totals(&items), (4, 4));
-        items.retain(|item| matches!(item, Item::Message(_)));
-        assert_eq!(items, messages(1..=4));
-    }
-}
-
-#[test]
 fn a_handler_that_publishes_on_its_own_topic_neither_loses_jobs_nor_waits_for_them() {
     const WORK: Topic<Bytes, Bytes, Raw> = Topic::new("work");
     for options in [SubscribeOptions::new(), waits()] {
@@ -375,7 +348,7 @@ fn a_handler_that_publishes_on_its_own_topic_neither_loses_jobs_nor_waits_for_th
         let handle_all = |app: &mut App, now| {
             let mut handled = 0;
             while let Some((_, request)) = app.talk.next_request(now, &service) {
-                assert_eq!(app.talk.publish(now, WORK.id(), "", result.clone()), Ok(1));
+                assert_eq!(app.talk.publish(now, WORK.id(), "", result.clone()), Ok(0));
                 app.talk.respond(now, request, Ok(Bytes::new()));
                 handled += 1;
             }
@@ -396,20 +369,12 @@ fn a_new_subscription_misses_no_message_from_before_it() {
             assert_eq!(members.tell(Dest::All, TOPIC, 8), Ok(0));
         }
         members.subscribe(0, TOPIC, SubscribeOptions::new());
-        // After a broken connection, the sender repeats its first and last sequence numbers.
+
         members.cluster.reset_streams(members.nodes[0]);
         members.run(3_000);
         members.publish(TOPIC, 1, 8);
         assert_eq!(members.read_all(), messages([4 + unsubscribed]));
     }
-}
-
-#[test]
-fn publishers_do_not_wait_for_a_service_whose_messages_go_to_a_subscriber() {
-    let mut members = Members::new(TOPIC, waits().tells_as_requests());
-    members.subscribe(0, TOPIC, SubscribeOptions::new().messages_only());
-    members.publish(TOPIC, 30, 100_000);
-    assert_eq!(members.read_all(), messages(1..=30));
 }
 
 #[test]
@@ -443,7 +408,7 @@ fn published_messages_do_not_let_a_sender_overrun_the_jobs_of_a_service_with_bac
             while members.sent < 60 && members.tell(Dest::All, WORK.id(), 100_000).is_ok() {
                 let publish = |app: &mut App, now| app.talk.publish(now, WORK.id(), "", Bytes::new());
                 if publishes {
-                    assert_eq!(members.cluster.with(members.nodes[SENDER], publish), Some(Ok(1)));
+                    assert_eq!(members.cluster.with(members.nodes[SENDER], publish), Some(Ok(0)));
                 }
             }
             members.run(500);
@@ -453,9 +418,8 @@ fn published_messages_do_not_let_a_sender_overrun_the_jobs_of_a_service_with_bac
     }
 }
 
-/// A message to many members has no sequence number, and no epoch.
 #[test]
-fn an_oversized_message_to_many_members_does_not_end_the_series_of_its_sender() {
+fn a_message_that_is_too_long_for_its_receivers_is_missed_in_its_place() {
     for age in [0, 30 * DAY] {
         let mut config = TalkConfig::default();
         config.max_direct = 2;
@@ -472,13 +436,18 @@ fn an_oversized_message_to_many_members_does_not_end_the_series_of_its_sender() 
         for member in 2..5 {
             let inbox = members.cluster.app(members.nodes[member]).inboxes[0];
             let items: Vec<Item> = std::iter::from_fn(|| members.next_of(member, inbox)).collect();
-            assert_eq!(items, messages([1, 3]), "m{member} after {} days", age / DAY);
+            assert_eq!(
+                items,
+                [Item::Message(1), Item::Missed(1), Item::Message(3)],
+                "m{member} after {} days",
+                age / DAY
+            );
         }
     }
 }
 
 #[test]
-fn the_forwarded_messages_of_a_restarted_sender_arrive_at_members_whose_clocks_were_never_set() {
+fn the_messages_of_a_restarted_sender_arrive_at_members_whose_clocks_were_never_set() {
     for epoch in [TODAY, 20_000] {
         let mut config = TalkConfig::default();
         config.max_direct = 2;
@@ -497,26 +466,5 @@ fn the_forwarded_messages_of_a_restarted_sender_arrive_at_members_whose_clocks_w
             let items: Vec<Item> = std::iter::from_fn(|| members.next_of(member, inbox)).collect();
             assert_eq!(items, messages(1..=4), "m{member} with the epoch {epoch}");
         }
-    }
-}
-
-#[depth::large_test]
-fn a_window_with_more_topics_than_an_inbox_counts_opens_completely() {
-    let mut config = TalkConfig::default();
-    config.backpressure_window = 10 << 20;
-    for topics in [1_000, 132_000] {
-        let mut members = Members::start(config, 2, 0);
-        members.subscribe(0, PREFIX, waits());
-        for number in 0..topics {
-            members.tell(Dest::All, TopicId::new(&format!("series/{number}"), "raw"), 8).unwrap();
-            if number % 1_000 == 999 {
-                members.run(10);
-            }
-        }
-        for _ in 0..topics / 1_000 {
-            assert_eq!(totals(&(0..1_000).filter_map(|_| members.next()).collect::<Vec<_>>()), (1_000, 0));
-            members.run(10);
-        }
-        members.publish(TOPIC, 100, 100_000);
     }
 }

@@ -7,7 +7,7 @@ use sim::{Cluster, Kernel, Link, NodeId};
 use swim_core::State;
 use swim_talk::{Bytes, CallErrorKind, CallEvent, CallOptions, Dest};
 
-use crate::app::{App, Apps as _, ECHO, NEWS, cluster, id, member, ms, run};
+use crate::app::{App, Apps as _, DATE, ECHO, NEWS, cluster, id, member, ms, run};
 use crate::lifetime::{flush, leave};
 
 /// Blocks the connections between two groups. Datagrams pass, so no member is suspected.
@@ -105,7 +105,7 @@ fn the_only_one_of_six_relays_that_reaches_the_receiver_is_found() {
 #[test]
 fn a_relay_that_crashes_is_replaced() {
     longest_call(5, |cluster, nodes, step| match step {
-        20 => block(cluster, &nodes[1..2], &nodes[2..3]),
+        0 => block(cluster, &nodes[1..2], &nodes[2..3]),
         100 => drop(cluster.crash(busiest_relay(cluster))),
         _ => {}
     });
@@ -240,5 +240,45 @@ fn tunnels_that_both_members_have_dialled_end_when_a_direct_path_is_back() {
         }
         assert!(cluster.app(nodes[0]).talk.stats().tunnels_relayed >= 2, "seed {seed}");
         assert!(cluster.streams(nodes[0]) <= streams_at_rest, "seed {seed}");
+    }
+}
+
+#[test]
+fn a_first_call_takes_three_round_trips() {
+    let (mut cluster, nodes, _) = cluster(1, 3);
+    cluster.network.set_kernel(Kernel::Linux);
+    cluster.network.set_links(Link { latency: ms(50)..=ms(50), loss: 0.0 });
+    for round_trips in [3, 1] {
+        let start = cluster.now();
+        let call = cluster.ask(nodes[0], Dest::One(id(1)), ECHO, "call", CallOptions::new());
+        run(&mut cluster, ms(1_000));
+        let (at, reply) = &cluster.app(nodes[0]).replies[&call][0];
+        assert!(matches!(reply, CallEvent::Answer { .. }), "{reply:?}");
+        assert_eq!(at.since(start).as_millis() / 100, round_trips);
+    }
+}
+
+#[test]
+fn a_first_call_runs_once_whenever_its_connection_breaks_or_its_callee_restarts() {
+    for (restarts, after) in (0..16).flat_map(|step| [(false, 20 * step), (true, 20 * step)]) {
+        let (mut cluster, nodes, runs) = cluster(1, 3);
+        cluster.network.set_kernel(Kernel::Linux);
+        cluster.network.set_links(Link { latency: ms(50)..=ms(50), loss: 0.0 });
+        let call = cluster.ask(nodes[0], Dest::One(id(2)), ECHO, "call", CallOptions::new());
+        run(&mut cluster, ms(after));
+        if restarts {
+            let epoch = cluster.app(nodes[2]).talk.node().local().epoch().get();
+            let date =
+                u64::try_from((DATE + cluster.now().since(swim_core::Instant::ZERO)).as_millis()).unwrap();
+            // In the same epoch, as without a clock.
+            cluster
+                .restart(nodes[2], |seed, now| member(2, epoch.wrapping_sub(date), true, &runs, seed, now));
+        } else {
+            cluster.reset_streams(nodes[0]);
+        }
+        run(&mut cluster, ms(10_000));
+        let (reply, count) = (cluster.app(nodes[0]).reply(call), runs.borrow().values().sum::<u32>());
+        let is_answered = matches!(reply, Some(CallEvent::Answer { .. }));
+        assert!(count <= 1 && (restarts || is_answered), "after {after} ms: {count} runs, {reply:?}");
     }
 }

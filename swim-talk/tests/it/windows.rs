@@ -6,12 +6,10 @@ use std::time::Duration;
 use sim::{Cluster, Kernel, Link, NodeId};
 use swim_talk::{
     Bytes, CallEvent, CallId, CallOptions, Delivery, Dest, InboxId, RawResponse, RequestId, SubscribeOptions,
-    TalkConfig, TopicId, WhenFull,
+    TalkConfig, TopicId,
 };
 
-use crate::app::{
-    App, Apps as _, Members, Runs, addr, cluster, cluster_of, forwarding, id, member_with, ms, run,
-};
+use crate::app::{App, Apps as _, Members, Runs, addr, cluster, cluster_of, id, member_with, ms, run};
 
 const TOPIC: TopicId = TopicId::new("test/windows", "raw");
 const MIB: usize = 1 << 20;
@@ -197,17 +195,6 @@ fn four_responses_in_parts_fill_a_long_link_and_displace_no_message_on_their_top
     assert_eq!(transfer.cluster.app(caller).messages().count(), 16);
 }
 
-#[depth::large_test]
-fn the_window_of_a_forwarded_response_does_not_grow() {
-    for callee in 1..7 {
-        let mut transfer = Transfer::new(forwarding(5, 7, 2), FAR);
-        transfer.ask(Dest::All, callee);
-        transfer.run(20 * FAR, EAGER);
-        assert!(transfer.read > 4 * MIB, "m{callee}: {}", transfer.read);
-        assert!(transfer.most_unread <= MIB + LEN, "m{callee}: {}", transfer.most_unread);
-    }
-}
-
 /// Publishes all that fits for some time, and returns the number of bytes.
 fn publish(cluster: &mut Cluster<App>, node: NodeId, time: Duration) -> usize {
     let (body, mut sent) = (Bytes::from(vec![7; LEN]), 0);
@@ -234,15 +221,15 @@ fn with_windows(windows: [usize; 2]) -> (Cluster<App>, Vec<NodeId>) {
         );
     }
     cluster.with(nodes[1], |app, now| {
-        app.open(now, &[TOPIC], SubscribeOptions::new().when_full(WhenFull::Wait));
+        app.open(now, &[TOPIC], SubscribeOptions::new());
     });
     set_link(&mut cluster, FAR);
     (cluster, nodes)
 }
 
 #[depth::large_test]
-fn publications_with_backpressure_fill_a_long_link_if_the_subscriber_has_a_larger_window() {
-    for (window, shares) in [(MIB, 10..30), (8 * MIB, 90..110)] {
+fn publications_fill_a_long_link_unless_the_subscriber_has_a_smaller_window() {
+    for (window, shares) in [(MIB, 10..30), (TalkConfig::default().backpressure_window, 90..110)] {
         let (mut cluster, nodes) = with_windows([MIB, window]);
         publish(&mut cluster, nodes[0], ms(2_000));
         let share = publish(&mut cluster, nodes[0], ms(4_000)) / 4 * 100 / TCP_RATE;
@@ -251,12 +238,13 @@ fn publications_with_backpressure_fill_a_long_link_if_the_subscriber_has_a_large
 }
 
 #[depth::large_test]
-fn a_publisher_fills_only_the_window_of_the_subscriber_which_loses_nothing() {
+fn a_publisher_fills_only_the_inbox_the_window_of_the_subscriber_and_its_send_queue() {
     for windows in [[16 * MIB, MIB], [MIB, 8 * MIB]] {
         let (mut cluster, nodes) = with_windows(windows);
         cluster.with(nodes[1], |app, _| app.reads = false);
         let sent = publish(&mut cluster, nodes[0], ms(5_000));
-        assert!((windows[1] - 2 * LEN..=windows[1]).contains(&sent), "{sent} with {windows:?}");
+        let max = 4 * MIB + windows[1] + windows[1].min(4 * MIB) + 4 * LEN;
+        assert!((4 * MIB..=max).contains(&sent), "{sent} with {windows:?}");
         let count_read = |app: &mut App, now| {
             app.reads = true;
             app.step(now);

@@ -63,6 +63,9 @@ pub struct Inbox {
     pub process: usize,
     pub reader: Reader,
     pub opened: f64,
+    /// The numbers of messages and flushes that were recorded before it was opened.
+    pub messages: usize,
+    pub flushes: usize,
     /// The time at which the program has closed it. The end of its process does not count.
     pub closed: Option<f64>,
     pub items: Vec<(f64, Item)>,
@@ -92,6 +95,8 @@ pub enum Item {
 pub struct Message {
     pub process: usize,
     pub how: Option<plan::How>,
+    /// Whether its sender waits for room, as with `publish` and `send`.
+    pub waits: bool,
     pub topic: String,
     pub bytes: u32,
     pub began: f64,
@@ -275,6 +280,13 @@ impl Inbox {
         }
     }
 
+    /// Returns whether it applies backpressure.
+    #[must_use]
+    pub fn waits(&self) -> bool {
+        matches!(self.options().when_full, None | Some(plan::WhenFull::Wait))
+            && !self.subscription().is_some_and(|step| step.coalesce)
+    }
+
     /// Returns the step of a service.
     #[must_use]
     pub fn service(&self) -> Option<&plan::Serve> {
@@ -306,10 +318,10 @@ impl Message {
         self.how == Some(plan::How::Broadcast)
     }
 
-    /// Returns whether it is a `tell` to selected members.
+    /// Returns whether it is published, or told to all.
     #[must_use]
-    pub fn is_selected(&self) -> bool {
-        matches!(&self.how, Some(plan::How::Tell(to)) if *to != Some(plan::To::All))
+    pub fn is_for_all(&self) -> bool {
+        matches!(self.how, None | Some(plan::How::Tell(Some(plan::To::All))))
     }
 }
 

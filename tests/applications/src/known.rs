@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 
 use crate::history::{Call, Inbox, Item, Message, Place, Reading, Write, seconds};
 use crate::oracle::{Facts, Law, Subject, Violation};
-use crate::plan::{How, Step, To};
+use crate::plan::Step;
 
 /// A known fault.
 pub struct Switch {
@@ -110,24 +110,6 @@ pub const SWITCHES: &[Switch] = &[
         }),
     },
     Switch {
-        name: "N11",
-        fault: "A message to selected members overtakes one that takes other forwarders, or none.",
-        laws: &[Law::Order],
-        trigger: Trigger::Pair(|facts, _, pair| {
-            let is_selected =
-                |message: &&Message| matches!(message.how, Some(How::Tell(Some(To::Matching | To::Nearest))));
-            // The routes differ if a send queue is full, or if the receivers change.
-            let is_near = |at: f64| pair.iter().any(|message| (message.began - at).abs() < facts.settle);
-            let has_other_receivers = facts.history.inboxes.iter().any(|inbox| {
-                is_near(inbox.opened)
-                    || inbox.closed.or(facts.process(inbox.process).ending).is_some_and(is_near)
-            });
-            facts.has_forwarders()
-                && pair.iter().all(is_selected)
-                && (facts.history.bytes_sent() > 2e6 || has_other_receivers)
-        }),
-    },
-    Switch {
         name: "N9",
         fault: "A flush succeeds at once if the member writes the same channel again meanwhile.",
         laws: &[Law::Durable],
@@ -220,21 +202,6 @@ pub const SWITCHES: &[Switch] = &[
         }),
     },
     Switch {
-        name: "N28",
-        fault: "If a leave times out, subscribers get `Missed` only for about 1 000 topics among all of them.",
-        laws: &[Law::Accounted],
-        trigger: Trigger::Message(|facts, inbox, message| {
-            let history = facts.history;
-            let sent = history.messages.iter().filter(|it| it.process == message.process);
-            let topics: BTreeSet<&str> = sent.map(|it| it.topic.as_str()).collect();
-            let readers = |topic| history.inboxes.iter().filter(|it| it.options().covers(topic)).count();
-            // Only the last messages depend on the leave.
-            has_given_up(facts, message.process)
-                && delivered_after(facts, inbox, message).next().is_none()
-                && topics.into_iter().map(readers).sum::<usize>() > 1_000
-        }),
-    },
-    Switch {
         name: "N29",
         fault: "Each gap among discarded broadcasts takes 12 s, so those of the next process overtake the ones behind it.",
         laws: &[Law::Order],
@@ -248,21 +215,6 @@ pub const SWITCHES: &[Switch] = &[
                 && first.process > second.process
                 && !facts.is_retained(second)
                 && gaps.count() > 1
-        }),
-    },
-    Switch {
-        name: "N32",
-        fault: "One-way jobs take most of a worker's time if they fill a small inbox that makes their senders wait.",
-        laws: &[Law::Share],
-        trigger: Trigger::Call(|facts, _| {
-            let history = facts.history;
-            let services = history.inboxes.iter().filter(|inbox| inbox.service().is_some());
-            // A limit of 0 stands for the default.
-            services.map(Inbox::options).any(|it| {
-                let has_too_many = (1..history.messages.len()).contains(&(it.max_messages as usize));
-                let has_too_much = (1.0..history.bytes_sent()).contains(&f64::from(it.max_bytes));
-                it.waits() && (has_too_many || has_too_much)
-            })
         }),
     },
 ];

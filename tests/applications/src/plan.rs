@@ -9,6 +9,9 @@ use std::str::FromStr;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+/// The topic on which a subscriber replies.
+pub const REPLIES: &str = "replies";
+
 macro_rules! records {
     ($($item:item)*) => {$(
         #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -36,7 +39,7 @@ records! {
         pub seeds: Vec<String>,
         /// Whether the first three members vote on locks. Otherwise the first one does.
         pub three_voters: bool,
-        /// Whether a message to more than two members is forwarded, as it is to more than 64 by default.
+        /// Whether broadcasts and key-values for more than two members are forwarded, as they are for more than 64 by default.
         pub forwards: bool,
         pub members: Vec<Member>,
         pub faults: Vec<Fault>,
@@ -74,6 +77,7 @@ records! {
     pub struct Inbox {
         /// A topic, or a prefix if it ends in `/`.
         pub topic: String,
+        /// `None` for the default.
         pub when_full: Option<WhenFull>,
         /// 0 for the default, as in `max_bytes`.
         pub max_messages: u32,
@@ -90,6 +94,8 @@ records! {
         pub busy_ms: u32,
         /// Time for each message.
         pub read_ms: u32,
+        /// Whether it publishes on [`REPLIES`] after each message.
+        pub replies: bool,
     }
 
     pub struct Serve {
@@ -113,6 +119,8 @@ records! {
     pub struct Send {
         /// `None` for `publish`.
         pub how: Option<How>,
+        /// Whether it uses `send` in place of `tell`.
+        pub waits: bool,
         /// The messages take these in turns. With a prefix, each message has its own topic below it.
         pub topics: Vec<String>,
         /// The messages take these lengths in turns.
@@ -204,6 +212,7 @@ choices! {
     }
 
     pub enum WhenFull {
+        DropOldest,
         DropNewest,
         Wait,
     }
@@ -321,6 +330,7 @@ impl Plan {
         let is_member = |name: &String| names.iter().any(|(member, _)| member == name);
         let is_reachable = |to: &Option<To>| !matches!(to, Some(To::Named(name)) if !is_member(name));
         let is_valid_step = |step: &Step| match step {
+            Step::Subscribe(step) if step.replies && step.inbox.covers(REPLIES) => false,
             Step::Subscribe(Subscribe { inbox, .. }) | Step::Serve(Serve { inbox, .. }) => {
                 !inbox.topic.is_empty()
             }
@@ -366,12 +376,6 @@ impl Inbox {
     #[must_use]
     pub fn covers(&self, topic: &str) -> bool {
         topic == self.topic || (self.topic.ends_with('/') && topic.starts_with(&self.topic))
-    }
-
-    /// Returns whether it applies backpressure.
-    #[must_use]
-    pub fn waits(&self) -> bool {
-        self.when_full == Some(WhenFull::Wait)
     }
 }
 

@@ -88,8 +88,8 @@ fn failed_flushes(plan: &str) -> Vec<String> {
 }
 
 #[test]
-fn the_responses_to_a_forwarded_call_survive_a_reset() {
-    let plan = r#"{"forwards": true, "kb_per_second": 200, "members": [
+fn the_responses_to_a_call_to_many_survive_a_reset() {
+    let plan = r#"{"kb_per_second": 200, "members": [
       {"name": "a", "steps": [
         {"Sleep": 5000},
         {"Call": {"count": 1, "to": "All", "ask_many": true, "topic": "job/a", "timeout_ms": 15000}}]},
@@ -181,8 +181,8 @@ fn the_oracle_objects_to_a_falsified_history() {
         (4.0, Item::Missed { from: "b".into(), count: 1 })
     }
     assert_eq!(laws(|_| ()), []);
-    assert_eq!(laws(|it| drop(it.inboxes[0].items.pop())), [Law::Accounted]);
-    assert_eq!(laws(|it| it.inboxes[0].items[1] = missed()), [Law::Lossless]);
+    assert_eq!(laws(|it| drop(it.inboxes[0].items.pop())), [Law::Accounted, Law::Confirmed]);
+    assert_eq!(laws(|it| it.inboxes[0].items[1] = missed()), [Law::Lossless, Law::Confirmed]);
     assert_eq!(laws(|it| it.inboxes[0].items.push(missed())), [Law::TrueMissed]);
     assert_eq!(laws(|it| it.inboxes[0].items.swap(0, 1)), [Law::Order]);
     assert_eq!(laws(|it| it.inboxes[0].items.push((4.0, Item::Message(2, None)))), [Law::Once]);

@@ -22,6 +22,7 @@ use interop::yoton::{self, CONTEXT_SLOT, NEW_CONNECTION};
 use smol::Async;
 use smol::channel::Receiver;
 use swim_core::{MemberId, Node};
+use swim_talk::internal::NAME_MAX;
 use swim_talk::{FormatName, Raw, TopicId};
 
 use self::channels::{FullQueues, PendingCalls, StateChannels};
@@ -44,6 +45,8 @@ const ANNOUNCE_INTERVAL: Duration = Duration::from_secs(1);
 const BRIDGE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum number of bridges in the network of contexts.
 const BRIDGES_MAX: usize = 256;
+/// Maximum length of the name of a channel in bytes, so that the names of both its topics are valid.
+const CHANNEL_MAX: usize = NAME_MAX - "yoton/.sub-pub".len();
 
 #[derive(clap::Args)]
 pub(crate) struct Args {
@@ -109,6 +112,9 @@ pub(crate) fn start(options: &Args, ours: &Handle) -> Result<(), Problem> {
     let listener = options.listen.as_deref().map(listen).transpose()?;
     let (mut slots, mut topics) = (BTreeMap::new(), BTreeMap::new());
     for name in &options.channel {
+        if name.len() > CHANNEL_MAX {
+            return Err(Problem::usage(format!("--channel: a name has at most {CHANNEL_MAX} bytes")));
+        }
         let publisher = Publisher::new(ours, &topic_name(name));
         let publish = Route::Publish { publisher, slot: slot(name, "pub-sub")? };
         slots.insert(slot(name, "pub-sub")?, publish.clone());
@@ -310,5 +316,19 @@ impl Bridges {
             state.version = Some(version);
         }
         state.is_oldest
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_channel_whose_messages_could_not_be_published_is_refused() {
+        let (connect, state_channel, answer, ask) = Default::default();
+        let channel = vec!["a".repeat(242)];
+        let options = Args { listen: None, connect, channel, state_channel, answer, ask };
+        let problem = start(&options, &bridge::tests::member()).expect_err("the name is too long");
+        assert_eq!(problem.to_string(), "--channel: a name has at most 241 bytes");
     }
 }

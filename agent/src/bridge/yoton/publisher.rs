@@ -81,18 +81,17 @@ impl Publisher {
 mod tests {
     use smol::future::{block_on, zip};
     use swim_core::Keyring;
-    use swim_talk::{SubscribeOptions, WhenFull};
+    use swim_talk::SubscribeOptions;
 
     use super::*;
     use crate::bridge::tests::{member, soon};
 
     #[test]
-    fn a_subscriber_that_makes_publishers_wait_gets_each_message_in_order_with_its_topic() {
+    fn a_slow_subscriber_gets_each_message_in_order_with_its_topic() {
         tasks::start().expect("a thread");
         let ours = member();
         let prefix: Topic<Bytes, Bytes, Raw> = Topic::new("yoton/");
-        let options = SubscribeOptions::new().when_full(WhenFull::Wait);
-        let mut messages = ours.subscribe(&[&prefix], options).expect("a subscription");
+        let mut messages = ours.subscribe(&[&prefix], SubscribeOptions::new()).expect("a subscription");
         let publisher = Publisher::new(&ours, "yoton/chat.bin");
         for number in 0..200 {
             publisher.publish(&vec![number; 100_000]);

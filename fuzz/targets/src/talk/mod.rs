@@ -1,4 +1,4 @@
-//! The target for messaging: links, calls, broadcasts and key-values.
+//! The target for messaging: links, messages, calls, broadcasts and key-values.
 //!
 //! Two members run a `Talk`, and the input is their programs, the faults of their network, and the messages of two
 //! more members. Those are bare nodes with the key, so their frames are authentic whatever they contain.
@@ -20,10 +20,10 @@ const TIME_MAX: Duration = Duration::from_secs(100);
 /// Checks, besides the assertions of `swim-talk`, that
 ///
 /// * the members come to rest at each instant, and their next timeout is then in the future,
-/// * each call ends exactly once, at the latest at its timeout,
+/// * each call ends exactly once, at the latest at its timeout, and so does each flush,
 /// * messages arrive at most once and in order, unless a member has forged some.
 ///
-/// Returns whether a program has received a message, a response or a key-value.
+/// Returns whether a program has received a message, a report of lost ones, a response or a key-value.
 #[must_use]
 pub fn talk(bytes: &[u8]) -> bool {
     let mut input = Input(bytes);
@@ -36,7 +36,8 @@ pub fn talk(bytes: &[u8]) -> bool {
         let (program, forger) = (member % PROGRAMS, PROGRAMS + member % FORGERS);
         match operation % 32 {
             0..12 => programs[program].act(&mut network, operation % 32, &mut input),
-            12..22 => payload::forge(&mut network, forger, member / FORGERS % PROGRAMS, &mut input),
+            12..20 => payload::forge(&mut network, forger, member / FORGERS % PROGRAMS, &mut input),
+            20 | 21 => payload::forge_control(&mut network, forger, member / FORGERS % PROGRAMS, &mut input),
             22..25 => {
                 let time = Duration::from_millis(4_u64.pow(u32::from(input.byte() % 8)));
                 network.wait(time.min(end.since(network.now)));
@@ -63,13 +64,13 @@ pub fn talk(bytes: &[u8]) -> bool {
     }
     network.settle();
     programs.iter_mut().for_each(|program| program.read_all(&mut network));
-    if programs.iter().any(Program::has_open_calls) {
+    if programs.iter().any(Program::is_waiting) {
         network.wait(TIMEOUT_MAX);
     }
     for (member, program) in programs.iter_mut().enumerate() {
         program.read_all(&mut network);
         let has_ended = network.talk(member).poll_timeout().is_none();
-        assert!(has_ended || !program.has_open_calls(), "a call is open after its timeout");
+        assert!(has_ended || !program.is_waiting(), "a call or a flush is open after its timeout");
     }
     programs.iter().any(|program| program.has_received)
 }

@@ -4,10 +4,12 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use swim_codec::{FrameWriter, Greeting, LinkMessage, LinkOpen, SessionEnd};
-use swim_core::internal::Link;
+use swim_codec::{FlowControl, FrameWriter, Greeting, LinkMessage, LinkMessages, LinkOpen, SessionEnd};
 use swim_core::internal::NodeInternals as _;
-use swim_core::{Config, Epoch, Event, Instant, Local, Machine, Node, StreamId, StreamInput, Transmit};
+use swim_core::internal::{AcceptedLink, Link};
+use swim_core::{
+    Config, Epoch, Event, Instant, Local, Machine, MemberId, Node, StreamId, StreamInput, Transmit,
+};
 use swim_talk::{Talk, TalkConfig};
 
 use super::payload;
@@ -27,6 +29,8 @@ pub(super) struct Network {
     /// Set once a forger has sent a message.
     pub(super) has_forged: bool,
     config: TalkConfig,
+    /// Whether forgers send their first packet in the frame with their greeting.
+    has_first_flights: bool,
     members: Vec<Member>,
     in_flight: VecDeque<(usize, Arrival)>,
     /// The other end of each open stream.
@@ -53,17 +57,19 @@ enum Arrival {
 }
 
 impl Network {
-    /// Starts all members. The bits of `settings` lower the limits of messaging.
+    /// Starts all members. The bits of `settings` lower the limits of messaging, and enable the first flights of forgers.
     pub(super) fn new(settings: u8) -> Self {
         let mut config = TalkConfig::default();
         config.max_message = if settings & 1 == 0 { 100_000 } else { 2_048 };
         config.max_direct = if settings & 2 == 0 { 64 } else { 2 };
         config.link_idle = Duration::from_secs(if settings & 4 == 0 { 60 } else { 1 });
+        config.backpressure_window = if settings & 8 == 0 { 8 << 20 } else { 1 << 20 };
         config.max_links = 8;
         let mut network = Self {
             now: Instant::ZERO,
             has_forged: false,
             config,
+            has_first_flights: settings & 16 != 0,
             members: Vec::new(),
             in_flight: VecDeque::new(),
             streams: BTreeMap::new(),
@@ -84,8 +90,14 @@ impl Network {
             return Member::Program(Box::new(Talk::new(node, self.config).expect("valid")));
         }
         node.open_links();
-        node.set(self.now, "talk/50", &payload::topics_register(0)).expect("it fits");
-        Member::Forger(Box::new(Forger { node, links: BTreeMap::new(), packets: BTreeMap::new() }))
+        // It subscribes to all topics and serves them, in one stream whose senders wait.
+        node.set(self.now, "talk/50", &payload::topics_register(1, || Some(0b111))).expect("it fits");
+        Member::Forger(Box::new(Forger {
+            node,
+            links: BTreeMap::new(),
+            lanes: BTreeMap::new(),
+            sessions: BTreeMap::new(),
+        }))
     }
 
     pub(super) fn talk(&mut self, member: usize) -> &mut Talk {
@@ -102,17 +114,19 @@ impl Network {
         forger
     }
 
-    /// Lets a forger send a frame on a link to a member. It dials one if it has none, or if `dials` is set.
+    /// Lets a forger send a frame on a link to a member. It dials one, in a new session, if it has none or if `dials` is set.
+    /// The frame has the messages of `control`, and then a packet.
     pub(super) fn send_frame(
         &mut self,
         (from, to): (usize, usize),
         lane: u8,
         dials: bool,
+        control: &[LinkMessage<'_>],
         fill: impl FnOnce(&mut FrameWriter<'_>),
     ) {
         self.has_forged = true;
         let peer = identity(to).name.id();
-        let Forger { node, links, .. } = self.forger(from);
+        let Forger { node, links, sessions, .. } = self.forger(from);
         let open = links.values().find(|link| link.peer() == peer && link.is_ready() && !dials);
         let stream = match open {
             Some(link) => link.stream(),
@@ -120,12 +134,19 @@ impl Network {
                 let Some((link, to)) = node.dial_link(peer) else { return };
                 let stream = link.stream();
                 links.insert(stream, link);
+                let session = sessions.entry(peer).or_default();
+                *session = Session { earlier: session.earlier + 1, packets: BTreeMap::new() };
                 self.route(from, &Transmit::Connect { stream, to }, Vec::new());
                 self.settle();
                 stream
             }
         };
-        if let Some(frame) = self.forger(from).frame(stream, lane, fill) {
+        if !self.has_first_flights
+            && let Some(frame) = self.forger(from).greeting(stream, lane)
+        {
+            self.route(from, &Transmit::Write { stream }, frame);
+        }
+        if let Some(frame) = self.forger(from).frame(stream, lane, Some(control), fill) {
             self.route(from, &Transmit::Write { stream }, frame);
         }
     }
@@ -298,8 +319,17 @@ impl Member {
 struct Forger {
     node: Node,
     links: BTreeMap<StreamId, Link>,
-    /// Number of the next packet on each link that has greeted.
-    packets: BTreeMap<StreamId, u64>,
+    /// The lane of each link that has greeted.
+    lanes: BTreeMap<StreamId, u8>,
+    sessions: BTreeMap<MemberId, Session>,
+}
+
+#[derive(Default)]
+struct Session {
+    /// Number of the earlier ones with this member.
+    earlier: u64,
+    /// Number of the next packet on each lane.
+    packets: BTreeMap<u8, u64>,
 }
 
 impl Forger {
@@ -307,8 +337,17 @@ impl Forger {
     fn handle_stream(&mut self, now: Instant, stream: StreamId, input: StreamInput<'_>) -> Option<Vec<u8>> {
         let Some(link) = self.links.get_mut(&stream) else {
             self.node.handle_stream(now, stream, input);
-            self.links.insert(stream, self.node.accept_link()?.link);
-            return self.frame(stream, 0, |_| {});
+            let AcceptedLink { link, opening, .. } = self.node.accept_link()?;
+            let (session, mut lane) = (self.sessions.entry(link.peer()).or_default(), 0);
+            for message in LinkMessages::new(&opening).flatten() {
+                match message {
+                    LinkMessage::Open(open) => lane = open.lane,
+                    LinkMessage::Greeting(Greeting { known: None, .. }) => session.packets.clear(),
+                    _ => {}
+                }
+            }
+            self.links.insert(stream, link);
+            return self.greeting(stream, lane);
         };
         match input {
             StreamInput::Data(mut bytes) => while let Ok(Some(_)) = self.node.read_link(link, &mut bytes) {},
@@ -318,35 +357,50 @@ impl Forger {
         None
     }
 
+    /// Returns the first frame of a link, without a packet; `None` if it has greeted.
+    fn greeting(&mut self, stream: StreamId, lane: u8) -> Option<Vec<u8>> {
+        if self.lanes.contains_key(&stream) { None } else { self.frame(stream, lane, None, |_| {}) }
+    }
+
+    /// Returns the next frame of a link: its greeting if that is due, and a packet if `control` is set.
     fn frame(
         &mut self,
         stream: StreamId,
         lane: u8,
+        control: Option<&[LinkMessage<'_>]>,
         fill: impl FnOnce(&mut FrameWriter<'_>),
     ) -> Option<Vec<u8>> {
-        let mut bytes = Vec::new();
-        let link = self.links.get_mut(&stream)?;
-        if !self.packets.contains_key(&stream) {
-            // Each link has a session of its own.
-            let own =
-                SessionEnd { run: self.node.local().epoch().get(), counter: self.packets.len() as u64 + 1 };
-            let opening = [
-                LinkMessage::Open(LinkOpen::new(swim_talk::internal::VERSION, lane)),
-                LinkMessage::Greeting(Greeting { own, known: None, is_tunnel: false }),
-                LinkMessage::Ack { next: 0 },
-            ];
-            let mut frame = self.node.link_frame(link, &mut bytes)?;
-            assert!(opening.into_iter().all(|message| frame.push_link(message)), "the frame is empty");
-            frame.seal();
-        }
+        let (link, mut bytes, mut messages) = (self.links.get_mut(&stream)?, Vec::new(), Vec::new());
+        let session = self.sessions.entry(link.peer()).or_default();
+        let own = SessionEnd { run: self.node.local().epoch().get(), counter: session.earlier + 1 };
         let mut frame = self.node.link_frame(link, &mut bytes)?;
-        let next = self.packets.entry(stream).or_default();
-        assert!(frame.push_link(LinkMessage::Packet { number: *next, age: 0 }), "the frame is empty");
-        *next += 1;
+        let lane = *self.lanes.entry(stream).or_insert_with(|| {
+            messages.extend(opening(own, lane));
+            lane
+        });
+        if let Some(control) = control {
+            let next = session.packets.entry(lane).or_default();
+            messages.extend(control.iter().chain([&LinkMessage::Packet { number: *next, age: 0 }]));
+            *next += 1;
+        }
+        assert!(messages.into_iter().all(|message| frame.push_link(message)), "they fit a frame");
         fill(&mut frame);
         frame.seal();
         Some(bytes)
     }
+}
+
+/// Returns the first messages of a link. Only the second lane has flow control, and one with the number 0 changes nothing.
+fn opening<'a>(own: SessionEnd, lane: u8) -> impl Iterator<Item = LinkMessage<'a>> {
+    let greeting = Greeting { own, known: None, forgotten: None, uptime: u32::MAX, is_tunnel: false };
+    let flow = FlowControl { number: 0, window: 0, dropped: 0, cause: 0, paused: &[] };
+    [
+        LinkMessage::Open(LinkOpen::new(swim_talk::internal::VERSION, lane)),
+        LinkMessage::Greeting(greeting),
+        LinkMessage::Ack { next: 0 },
+    ]
+    .into_iter()
+    .chain((lane == 1).then_some(LinkMessage::FlowControl(flow)))
 }
 
 /// A time in January 2026, in milliseconds since 1970, from which epochs count. Sequence numbers have only the low 32 bits

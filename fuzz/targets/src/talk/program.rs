@@ -9,14 +9,14 @@ use swim_talk::internal::Deliveries;
 use swim_talk::internal::SubscribeInternals as _;
 use swim_talk::internal::TalkInternals as _;
 use swim_talk::{
-    Bytes, CallError, CallEvent, CallId, CallOptions, Delivery, Dest, InboxId, RawResponse, RequestId,
-    Schema, StoreConfig, StoreWrite, SubscribeOptions, Talk, TopicId, WatchId, WhenFull,
+    Bytes, CallError, CallEvent, CallId, CallOptions, Delivery, Dest, FlushId, InboxId, RawResponse,
+    RequestId, Schema, StoreConfig, StoreWrite, SubscribeOptions, Talk, TopicId, WatchId, WhenFull,
 };
 
 use super::Input;
 use super::network::{MEMBERS, Network, identity};
 
-/// Longest timeout of a call.
+/// Longest timeout of a call or a flush.
 pub(super) const TIMEOUT_MAX: Duration = Duration::from_secs(5);
 pub(super) const TYPED: TopicId = TopicId::new("typed", "postcard");
 pub(super) const TOPICS: [TopicId; 4] =
@@ -37,9 +37,10 @@ pub(super) struct Program {
     watch: Option<WatchId>,
     /// Calls that have not ended, and whether each is to many members.
     calls: Vec<(CallId, bool)>,
+    flushes: Vec<FlushId>,
     requests: Vec<RequestId>,
-    /// Number of the last message of each series that an inbox has delivered.
-    last: BTreeMap<(InboxId, MemberId, u64, u8), u32>,
+    /// Number of the last message of each sender and topic that an inbox has delivered.
+    last: BTreeMap<(InboxId, MemberId, u64), u32>,
 }
 
 impl Program {
@@ -54,13 +55,14 @@ impl Program {
             inboxes: vec![inbox.expect("there is room")],
             watch: None,
             calls: Vec::new(),
+            flushes: Vec::new(),
             requests: Vec::new(),
             last: BTreeMap::new(),
         }
     }
 
-    pub(super) fn has_open_calls(&self) -> bool {
-        !self.calls.is_empty()
+    pub(super) fn is_waiting(&self) -> bool {
+        !self.calls.is_empty() || !self.flushes.is_empty()
     }
 
     /// Calls the member. Refusals are ignored: the input may ask for anything.
@@ -69,21 +71,19 @@ impl Program {
         match operation {
             0 | 1 => {
                 let (to, topic, len) = (destination(input), input.pick(&TOPICS), input.body_len());
-                // Several at once form a burst, and fill queues.
+                // Several at once form a batch, and fill queues.
                 for _ in 0..input.pick(&[1, 1, 3, 70]) {
-                    // Messages to some members are a series of their own, or none if they are forwarded.
-                    let series = match to {
-                        Dest::All => 1,
-                        Dest::Where(_) | Dest::Nearest(_) => 0,
-                        _ => 2,
+                    let body = self.next_body(true, len);
+                    let _sent = match to {
+                        Dest::All if operation == 1 => talk.publish(now, topic, "b/c", body),
+                        _ => talk.tell(now, to, topic, body),
                     };
-                    let _sent = talk.tell(now, to, topic, self.next_body(series, len));
                 }
             }
-            2 => drop(talk.broadcast(now, input.pick(&TOPICS), self.next_body(0, input.body_len()))),
+            2 => drop(talk.broadcast(now, input.pick(&TOPICS), self.next_body(false, input.body_len()))),
             3 | 4 => {
                 let (to, topic, body) =
-                    (destination(input), input.pick(&TOPICS), self.next_body(0, input.body_len()));
+                    (destination(input), input.pick(&TOPICS), self.next_body(false, input.body_len()));
                 let options = [
                     CallOptions::acks,
                     CallOptions::idempotent,
@@ -113,7 +113,7 @@ impl Program {
             }
             7 => take(&mut self.calls, input).into_iter().for_each(|(call, _)| talk.cancel(now, call)),
             8 => {
-                let options: [fn(SubscribeOptions) -> SubscribeOptions; 7] = [
+                let options: [fn(SubscribeOptions) -> SubscribeOptions; 8] = [
                     |inbox| inbox.max_messages(2),
                     |inbox| inbox.max_active(1),
                     |inbox| inbox.when_full(WhenFull::Wait),
@@ -121,11 +121,13 @@ impl Program {
                     SubscribeOptions::coalesce,
                     SubscribeOptions::replay,
                     SubscribeOptions::messages_only,
+                    |inbox| inbox.when_full(WhenFull::DropOldest),
                 ];
                 let options = with_options(SubscribeOptions::new(), &options, input);
                 self.inboxes.extend(talk.open(now, &[input.pick(&TOPICS), input.pick(&TOPICS)], options));
             }
             9 => take(&mut self.inboxes, input).into_iter().for_each(|inbox| talk.close(now, inbox)),
+            11 => self.flushes.push(talk.flush(now, input.pick(&[TIMEOUT_MAX, Duration::from_millis(50)]))),
             _ => {
                 let (key, value) = (input.pick(&["a", "b", "c"]), vec![0; input.body_len()]);
                 let write = match input.byte() % 3 {
@@ -139,26 +141,25 @@ impl Program {
         }
     }
 
-    /// Returns a body that starts with its series and its number. The order within series 0 is not checked.
-    fn next_body(&mut self, series: u8, len: usize) -> Bytes {
+    /// Returns a body that starts with whether its order is checked, and with its number.
+    fn next_body(&mut self, is_ordered: bool, len: usize) -> Bytes {
         self.sent += 1;
-        [&[series][..], &self.sent.to_be_bytes(), &vec![0; len]].concat().into()
+        [&[u8::from(is_ordered)][..], &self.sent.to_be_bytes(), &vec![0; len]].concat().into()
     }
 
-    /// Reads all inboxes, calls and changes of key-values.
+    /// Reads all inboxes, calls, flushes and changes of key-values.
     pub(super) fn read_all(&mut self, network: &mut Network) {
         let (now, has_forged, talk) = (network.now, network.has_forged, network.talk(self.member));
         for inbox in self.inboxes.clone() {
             let mut deliveries = Deliveries::default();
             talk.take_deliveries(now, inbox, &mut deliveries);
             for delivery in deliveries.chain(std::iter::from_fn(|| talk.next_delivery(now, inbox))) {
-                let Delivery::Message(message) = delivery else { continue };
                 self.has_received = true;
+                let Delivery::Message(message) = delivery else { continue };
                 self.requests.extend(message.request().map(|request| request.id()));
-                if let Some(&[series @ (1 | 2), a, b, c, d]) = message.body().first_chunk() {
+                if let Some(&[1, a, b, c, d]) = message.body().first_chunk() {
                     let number = u32::from_be_bytes([a, b, c, d]);
-                    let last =
-                        self.last.insert((inbox, message.from(), message.topic().raw(), series), number);
+                    let last = self.last.insert((inbox, message.from(), message.topic().raw()), number);
                     assert!(has_forged || last < Some(number), "message {number} follows {last:?}");
                 }
             }
@@ -178,6 +179,7 @@ impl Program {
             }
             !has_ended
         });
+        self.flushes.retain(|&flush| talk.poll_flush(flush).is_none());
         self.read_changes(talk);
     }
 

@@ -60,10 +60,9 @@ pub(crate) fn list(list: &List) -> Result<Verdict, Misuse> {
         entries.extend(verbs().map(|verb| (verb.usage.to_owned(), verb.about.to_owned())));
     } else if list.exemptions {
         for exemption in Exemption::ALL {
-            let mark = if exemption.is_known_issue() { "KNOWN ISSUE. " } else { "" };
             let (description, laws) = (exemption.description(), exemption.laws().join(", "));
             let (page, quote) = (exemption.page(), exemption.quote());
-            let about = format!("{mark}{description} Laws: {laws}. From docs/{page}: \"{quote}\"");
+            let about = format!("{description} Laws: {laws}. From docs/{page}: \"{quote}\"");
             entries.push((exemption.name().to_owned(), about));
         }
     } else {

@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use swim_core::Instant;
 
-use super::{DISCONNECTS, Done, Exemption, MemberRun, MessageStep, Note, Parties, Rules, Topic};
+use super::order::share_subscription;
+use super::{DISCONNECTS, Done, Exemption, FAULTS, MemberRun, MessageStep, Note, Parties, Rules, Topic};
 
 /// Position of a message or a write among those of its sender: the run of the sender, and the number there.
 type Position = (u32, u64);
@@ -21,25 +22,19 @@ struct Series {
     missed: u64,
     /// Sent while the laws did not judge, before the first of the expected ones.
     unjudged: u64,
-    /// Sent by the current run of the sender.
-    sent: u64,
-    /// Time at which the sender has raised its epoch, and the number of messages that may be counted again for that.
-    raised: Option<(Instant, u64)>,
     last_read: Option<Position>,
-    /// Last message that an earlier run of the reader has read.
-    read_before: Option<Position>,
-    rules: Option<Rules>,
+    /// Time at which that message was sent.
+    last_sent: Instant,
 }
 
 /// A message that was sent and not read yet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Expected {
     pub(super) position: Position,
-    /// The sender has addressed it to this run of the reader, and was not told that its delivery is uncertain.
+    /// The sender has addressed it to this run of the reader.
     is_certain: bool,
     /// Reason why it need neither arrive nor be reported as missed.
     exemption: Option<Exemption>,
-    pub(super) is_forwarded: bool,
     pub(super) at: Instant,
 }
 
@@ -53,12 +48,8 @@ pub(super) struct Gap {
     next: Option<Expected>,
     /// Number of messages that were reported to the reader as missed.
     missed: u64,
-    /// Number of messages in the gap that an earlier run of the reader may have read. If a message arrives too late for that
-    /// run, the next run receives it, and counts from it.
-    read_before: u64,
-    /// Number of messages from before the sender has raised its epoch.
-    before_raise: u64,
-    rules: Option<Rules>,
+    /// Time at which the message before the gap was sent.
+    since: Instant,
     /// The messages before and after the gap.
     between: [Option<Position>; 2],
 }
@@ -86,28 +77,13 @@ impl Ledger {
             }
             for message in &mut series.expected {
                 match message.exemption {
-                    // A dropped farewell exempts only the count, and not the loss.
-                    None | Some(Exemption::DroppedFarewell) if *reader == member => {
-                        message.exemption = Some(Exemption::ReceiverGone);
-                    }
+                    None if *reader == member => message.exemption = Some(Exemption::ReceiverGone),
                     None if message.position.0 == run => message.exemption = exemption(*reader, message),
                     _ => {}
                 }
             }
-            if *from == member {
-                series.sent = 0;
-            }
             if *reader == member {
-                series.read_before = series.read_before.max(series.last_read);
                 (series.missed, series.last_read) = (0, None);
-            }
-        }
-    }
-
-    pub(super) fn raise_epoch(&mut self, now: Instant, member: u32) {
-        for ((_, from, _), series) in &mut self.series {
-            if *from == member {
-                series.raised = Some((now, series.before_raise() + series.sent));
             }
         }
     }
@@ -116,9 +92,7 @@ impl Ledger {
     pub(super) fn record_unjudged(&mut self, by: MemberRun, note: &Note) {
         if let Note::Sent { topic, .. } = *note {
             for &member in &self.members {
-                let series = self.series.entry((member, by.member, topic)).or_default();
-                series.unjudged += 1;
-                series.sent += 1;
+                self.series.entry((member, by.member, topic)).or_default().unjudged += 1;
             }
         }
     }
@@ -130,7 +104,6 @@ impl Ledger {
         by: MemberRun,
         note: &Note,
         running: &BTreeSet<MemberRun>,
-        max_direct: usize,
     ) -> Vec<Gap> {
         match *note {
             Note::Sent { topic, number, ref to, is_certain, is_for_all } => {
@@ -140,12 +113,10 @@ impl Ledger {
                         is_certain && to.iter().any(|to| to.member == member && running.contains(to));
                     if is_for_all || to.iter().any(|known| known.member == member) {
                         let series = self.series.entry((member, by.member, topic)).or_default();
-                        series.sent += 1;
                         series.expected.push_back(Expected {
                             position: (by.run, number),
                             is_certain,
                             exemption: None,
-                            is_forwarded: to.len() > max_direct,
                             at: now,
                         });
                     }
@@ -156,9 +127,8 @@ impl Ledger {
                 self.series.entry((by.member, from, topic)).or_default().missed += count;
                 Vec::new()
             }
-            Note::Read { from, topic, number, rules } => {
+            Note::Read { from, topic, number } => {
                 let series = self.series.entry((by.member, from.member, topic)).or_default();
-                series.rules = Some(rules);
                 vec![series.read((from.member, topic), (from.run, number))]
             }
             Note::Settled => self.final_gaps(by.member),
@@ -169,17 +139,13 @@ impl Ledger {
     /// Returns what is missing after the last message of each series to this reader.
     fn final_gaps(&self, reader: u32) -> Vec<Gap> {
         let all = self.series.range((reader, 0, 0)..=(reader, u32::MAX, Topic::MAX));
-        // The rules of a series are known once a message was read. Until then, those of the reader's other ones apply.
-        let usual_rules = all.clone().filter_map(|(_, series)| series.rules).max();
         let gaps = all.map(|(&(_, from, topic), series)| Gap {
             from,
             topic,
             messages: series.expected.iter().copied().collect(),
             next: None,
             missed: series.missed_among(series.expected.len()),
-            read_before: series.read_before_in([series.last_read, None]),
-            before_raise: series.before_raise(),
-            rules: series.rules.or(usual_rules),
+            since: series.last_sent,
             between: [series.last_read, None],
         });
         gaps.collect()
@@ -201,29 +167,16 @@ impl Series {
         let between = [self.last_read, Some(position)];
         self.last_read = self.last_read.max(Some(position));
         self.missed = 0;
-        if next.is_some() {
-            self.unjudged = 0;
+        let since = self.last_sent;
+        if let Some(message) = next {
+            (self.unjudged, self.last_sent) = (0, message.at);
         }
-        let read_before = self.read_before_in(between);
-        let before_raise = self.before_raise();
-        self.raised.take_if(|(at, _)| next.is_some_and(|message| message.at > *at));
-        Gap { from, topic, messages, next, missed, read_before, before_raise, rules: self.rules, between }
-    }
-
-    fn before_raise(&self) -> u64 {
-        self.raised.map_or(0, |(_, count)| count)
+        Gap { from, topic, messages, next, missed, since, between }
     }
 
     /// Returns the number of reported messages, without those that can only be unjudged ones, if so many are missing.
     fn missed_among(&self, missing: usize) -> u64 {
         self.missed - self.missed.saturating_sub(missing as u64).min(self.unjudged)
-    }
-
-    /// Returns how many messages of a gap an earlier run of the reader may have read.
-    fn read_before_in(&self, [before, after]: [Option<Position>; 2]) -> u64 {
-        let (Some((run, first)), Some((known_run, known))) = (before, self.read_before) else { return 0 };
-        let last = after.map_or(known, |(_, after)| known.min(after.saturating_sub(1)));
-        if run == known_run { last.saturating_sub(first) } else { 0 }
     }
 }
 
@@ -231,25 +184,13 @@ impl Gap {
     /// Returns the lowest and the highest number of messages that may be reported as missed.
     fn bounds(&self) -> (u64, u64) {
         let certain = self.messages.iter().filter(|it| it.is_certain && it.exemption.is_none()).count();
-        let lowest = if self.rules == Some(Rules::Coalesces) { 0 } else { certain };
-        (lowest as u64, self.messages.len() as u64 + self.read_before + self.before_raise)
+        (certain as u64, self.messages.len() as u64)
     }
 
     /// Whether the reader was told of each message that it certainly misses, and of no other ones than those in the gap.
     fn is_exact(&self) -> bool {
         let certain = self.messages.iter().filter(|message| message.is_certain).count();
         (certain as u64..=self.messages.len() as u64).contains(&self.missed)
-    }
-
-    /// Returns why a count that is not exact is within the [bounds](Self::bounds).
-    fn exemption(&self) -> Exemption {
-        if self.missed > self.messages.len() as u64 + self.read_before {
-            Exemption::RaisedEpoch
-        } else if self.missed > self.messages.len() as u64 {
-            Exemption::ReceiverGone
-        } else {
-            self.messages.iter().find_map(|message| message.exemption).unwrap_or(Exemption::Coalescing)
-        }
     }
 
     /// Returns the messages in the gap and the one after it, oldest first.
@@ -282,59 +223,69 @@ pub(super) fn order(step: &MessageStep<'_>) -> Result<(), String> {
 }
 
 /// The number of missing messages is reported to the reader, in the place where they are missing, from the first message to
-/// it on. If members forward messages to many receivers, one that was lost with its forwarder shows only after a later one
-/// has arrived.
+/// it on.
 pub(super) fn count(step: &MessageStep<'_>) -> Result<(), String> {
     for gap in step.gaps {
         let (lowest, highest) = gap.bounds();
-        let last = gap.messages.last().map(|message| message.position).or(gap.between[1]);
-        // The message before the gap is of the same run of the sender as all in it.
-        let is_within_run =
-            gap.between[0].is_some_and(|(before, _)| last.is_none_or(|(run, _)| run == before));
-        let exemption = if !gap.is_exact() && (lowest..=highest).contains(&gap.missed) {
-            Some(gap.exemption())
-        } else if !is_within_run && gap.with_next().any(|message| message.is_forwarded) {
-            Some(Exemption::Forwarded)
-        } else {
+        let exemption = if gap.is_exact() {
             None
+        } else if gap.missed > highest {
+            step.fault_among(
+                &[Exemption::LongDeath],
+                Parties::Path { from: gap.from, to: step.by.member },
+                gap.since,
+            )
+        } else if gap.missed >= lowest {
+            gap.messages.iter().find_map(|message| message.exemption)
+        } else {
+            (step.rules(step.by.member, gap.topic) == Rules::Coalesces).then_some(Exemption::Coalescing)
         };
         step.demand(gap.is_exact(), exemption, || gap.to_string())?;
     }
     Ok(())
 }
 
-/// Longest time that a sender waits for a reader.
-const SENDER_TIMEOUT: Duration = Duration::from_secs(10);
-
 #[derive(Default)]
 pub(super) struct Backpressure {
-    /// End of each reader's last pause for which no sender waits.
-    paused: BTreeMap<MemberRun, Instant>,
+    /// End of the last long pause of each reader, by a topic of the inbox.
+    paused: BTreeMap<(MemberRun, Topic), Instant>,
     failed_leaves: BTreeSet<MemberRun>,
+    /// The messages that have skipped some receiver, by sender and number.
+    skipping: BTreeSet<(MemberRun, u64)>,
 }
 
-/// A reader with backpressure misses nothing while its connections hold and it never pauses for 10 s.
+impl Backpressure {
+    /// Whether the inbox of a topic has had a long pause that has ended at `since` or later.
+    fn has_paused(&self, reader: MemberRun, topic: Topic, since: Instant) -> bool {
+        let mut pauses = self.paused.range((reader, 0)..=(reader, Topic::MAX));
+        pauses.any(|(&(_, other), &end)| share_subscription(topic, other) && end >= since)
+    }
+}
+
+/// A reader with backpressure misses nothing, whatever happens to its connections. With the default policy, it must not pause for
+/// 10 s.
 pub(super) fn wait(memory: &mut Backpressure, step: &MessageStep<'_>) -> Result<(), String> {
     match *step.note {
-        Note::Pauses { until } if until.since(step.now) >= SENDER_TIMEOUT => {
-            memory.paused.insert(step.by, until);
-        }
+        Note::Resumes { topic } => drop(memory.paused.insert((step.by, topic), step.now)),
+        Note::Skips { number } => drop(memory.skipping.insert((step.by, number))),
         Note::Left(Done { error: Some(_), .. }) => drop(memory.failed_leaves.insert(step.by)),
         _ => {}
     }
-    for gap in step.gaps.iter().filter(|gap| gap.rules == Some(Rules::Waits)) {
+    for gap in step.gaps {
+        let rules = step.rules(step.by.member, gap.topic);
         let path = Parties::Path { from: gap.from, to: step.by.member };
-        for message in gap.with_next().filter(|message| message.is_certain) {
+        for message in gap.with_next().filter(|message| message.is_certain && rules.has_backpressure()) {
             let sender = MemberRun { member: gap.from, run: message.position.0 };
-            let is_about_count = message.exemption == Some(Exemption::DroppedFarewell);
-            let exemption = if message.exemption.is_some() && !is_about_count {
+            let exemption = if message.exemption.is_some() {
                 message.exemption
-            } else if memory.paused.get(&step.by) >= Some(&message.at) {
+            } else if rules == Rules::WaitsWhileRead && memory.has_paused(step.by, gap.topic, message.at) {
                 Some(Exemption::LongPause)
             } else if memory.failed_leaves.contains(&sender) {
                 Some(Exemption::FailedLeave)
-            } else if message.is_forwarded {
-                step.fault(Parties::Around(step.by.member), message.at)
+            } else if memory.skipping.contains(&(sender, message.position.1))
+                && step.fault_among(FAULTS, path, message.at).is_some()
+            {
+                Some(Exemption::Silence)
             } else {
                 step.fault_among(DISCONNECTS, path, message.at)
             };

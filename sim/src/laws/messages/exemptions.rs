@@ -4,8 +4,7 @@
 //! of the scenario and from what members have done or know, never from the text of an error. [`laws`](super::laws) lists the
 //! exemptions that each law accepts, and `sim list --exemptions` prints both.
 //!
-//! Each exemption quotes the manual. One that quotes "Known issues" stands for a bug, and has a test in
-//! `tests/it/exemptions.rs` that fails once the bug is fixed.
+//! Each exemption quotes the manual, and stands for an inherent limit. None stands for a bug.
 
 use std::time::Duration;
 
@@ -124,11 +123,11 @@ exemptions! {
         reason: "The program sees a message later than it arrives, and backpressure delays the sender.",
         manual: "members.md", "the receiver has acknowledged it, even if it is still unread",
     }
-    FullInbox = "full-inbox" {
-        cause: "An inbox of the receiver has dropped a message.",
-        end: "It covers only messages that were sent before that.",
+    Dropping = "dropping" {
+        cause: "The receiving program has chosen an inbox that drops messages, and that has dropped one.",
+        end: "It covers only the messages to that inbox that were sent before.",
         reason: "A message counts as arrived whether or not the program reads it.",
-        manual: "messaging.md", "A full inbox drops its oldest messages.",
+        manual: "messaging.md", "`DropOldest`, `DropNewest` | drops a message, and reports `Missed`",
     }
     SlowLink = "slow-link" {
         cause: "The bandwidth of the links is limited.",
@@ -145,8 +144,8 @@ exemptions! {
     FullQueue = "full-queue" {
         cause: "A member sends more than 4 MB at once, which fills a send queue.",
         end: "It ends when a link of 4 MB/s has carried them.",
-        reason: "A full send queue rejects calls, and drops messages.",
-        manual: "messaging.md", "`tell` returns `Full`; subscribers get `Missed`; responses wait",
+        reason: "A full send queue rejects calls, and drops the messages to an inbox without backpressure.",
+        manual: "messaging.md", "requests get `Busy`; responses wait; members fetch the rest",
     }
     Loss = "loss" {
         cause: "Links lose, delay or damage packets.",
@@ -164,7 +163,7 @@ exemptions! {
         cause: "A member does not know yet that another one has started, returned or ended.",
         end: "It ends 3 s after the member has learned that; `expect recovery` demands that all do.",
         reason: "Members send to those that they consider alive, and subscriptions take a second to spread.",
-        manual: "messaging.md", "A message can be lost silently just after subscribing, or while the subscriber is declared dead.",
+        manual: "messaging.md", "A message can be lost silently just after subscribing",
     }
     DeclaredDead = "declared-dead" {
         cause: "The sender has declared the receiver dead, or a fault has kept the two from meeting.",
@@ -184,17 +183,11 @@ exemptions! {
         reason: "An inbox ends with its process.",
         manual: "members.md", "A receiver that has left causes no error.",
     }
-    LostFarewell = "lost-farewell" {
-        cause: "The sender has left while a fault other than packet loss separated it from the receiver.",
-        end: "It covers only what that process has sent.",
-        reason: "The count of the last messages travels in datagrams, which the fault may drop.",
-        manual: "members.md", "Otherwise they log what was lost, and reachable subscribers get `Missed`.",
-    }
     Forwarded = "forwarded" {
-        cause: "A message has more than `max_direct` receivers, so other members forward it.",
-        end: "It covers only that message.",
-        reason: "It takes another route, the forwarder confirms it, and `Missed` counts from the first message that arrives.",
-        manual: "messaging.md", "Messages to more than 64 members are an exception, because other members forward them.",
+        cause: "A broadcast or a write of key-values has more than `max_direct` receivers, so other members forward it.",
+        end: "It covers only that broadcast or write, and only until the members are at rest.",
+        reason: "A flush waits only for the forwarders.",
+        manual: "members.md", "a broadcast to over 64 members | the members that forward it have acknowledged it",
     }
     Coalescing = "coalescing" {
         cause: "The inbox keeps only the latest message of each sender.",
@@ -203,10 +196,16 @@ exemptions! {
         manual: "messaging.md", "With `SubscribeOptions::coalesce`, a message takes the place of an unread one from the same sender and topic.",
     }
     LongPause = "long-pause" {
-        cause: "A reader with backpressure reads nothing for 10 s.",
+        cause: "A program reads nothing from an inbox with the default policy for 10 s.",
         end: "It covers only what was sent before it reads again.",
-        reason: "A publisher waits for 10 s.",
-        manual: "messaging.md", "once, while the subscriber never pauses for 10 s",
+        reason: "With bounded memory, such an inbox must either lose messages or stop its senders for ever.",
+        manual: "messaging.md", "After 10 s without a read or a running handler, it drops new messages until its next read.",
+    }
+    Silence = "silence" {
+        cause: "A fault has kept a receiver silent, and the sender was told that a message does not reach all receivers.",
+        end: "It covers only that message, which is still reported as missed.",
+        reason: "With bounded memory, the sender must either drop it or wait for as long as the fault lasts.",
+        manual: "messaging.md", "Nor does it wait for one that has been silent for 30 s",
     }
     ShortTimeout = "short-timeout" {
         cause: "The timeout of a call or a flush is shorter than the time that the law allows.",
@@ -256,47 +255,23 @@ exemptions! {
         reason: "They may be running, so a flush fails for each write and broadcast that none of them is known to have.",
         manual: "members.md", "`flush` and `leave` fail immediately for any write or broadcast that no peer is known to have.",
     }
-    RaisedEpoch = "raised-epoch" {
-        cause: "A running sender has raised its epoch, to refute a claim about a later start.",
-        end: "It covers only the messages before that, and ends when a later one is read.",
-        reason: "A reader takes that for a restart, and may count those messages as missed although it has read them.",
-        manual: "known-issues.md", "`Missed` can be too high once after a running sender has raised its epoch",
-    }
     FalseDeath = "false-death" {
         cause: "One of two running members has declared the other one dead.",
         end: "It covers only what was sent before it considers that member alive again.",
         reason: "A member sends nothing new to a dead one, and does not wait for it.",
-        manual: "messaging.md", "A message can be lost silently just after subscribing, or while the subscriber is declared dead.",
+        manual: "messaging.md", "A sender does not wait for a member that is declared dead.",
     }
-    LostForward = "lost-forward" {
-        cause: "The sender has left after a fault that may have lost a message at its forwarder.",
-        end: "It covers only that message.",
-        reason: "The sender leaves before it repeats the last sequence number through other forwarders.",
-        manual: "known-issues.md", "A subscriber gets no `Missed` for a message that is lost with its forwarder, if the sender leaves right afterwards.",
-    }
-    OvertakenForward = "overtaken-forward" {
-        cause: "A member has joined or left since the message was sent through a forwarder, or has returned within 30 s before.",
-        end: "It covers only that message.",
-        reason: "Later messages take other forwarders, and the reader drops one that they have overtaken.",
-        manual: "known-issues.md", "If the receivers of a forwarded message change, or one has just returned, a later one can overtake and displace it.",
+    LongDeath = "long-death" {
+        cause: "One of two running members has considered the other one dead for about ten minutes, which ends their session.",
+        end: "It covers only the count of the messages that were missed then.",
+        reason: "The sender cannot know whether its last packets have arrived.",
+        manual: "messaging.md", "ends with unacknowledged packets, the count is an upper bound",
     }
     FailedLeave = "failed-leave" {
         cause: "The leave of the sender has reported that not everything has arrived.",
         end: "It covers only what that process has sent.",
         reason: "A leave has a deadline.",
         manual: "members.md", "The member flushes for up to 8 s, but gives up after 4 s without progress.",
-    }
-    DroppedFarewell = "dropped-farewell" {
-        cause: "A datagram from the sender to the receiver was lost while the sender was leaving.",
-        end: "It covers only the count of what that process has sent.",
-        reason: "That count travels in datagrams, which are not acknowledged.",
-        manual: "known-issues.md", "A subscriber gets no `Missed` for the last messages of a leaving sender if the datagrams with their count are lost.",
-    }
-    StalledForward = "stalled-forward" {
-        cause: "A partition, a move, a black hole, a slow host or link, or packet loss may have delayed a forwarded message.",
-        end: "It covers only that message, and only faults before the reader has given up on it.",
-        reason: "Its sequence number arrives by another route. The reader waits only while its connections are busy, and then drops the message.",
-        manual: "known-issues.md", "A forwarded message can be dropped if its route stalls for a second, or takes over 30 s.",
     }
 }
 
@@ -306,12 +281,6 @@ pub(super) const RECOVERY: Duration = Duration::from_secs(10);
 const LINK_RENEWAL: Duration = Duration::from_secs(75);
 
 impl Exemption {
-    /// Whether it stands for a bug in swim, and is to be removed with that bug.
-    #[must_use]
-    pub fn is_known_issue(self) -> bool {
-        self.page() == "known-issues.md"
-    }
-
     /// Returns the time for which it outlasts its cause.
     pub(super) fn aftermath(self) -> Duration {
         match self {
@@ -330,6 +299,6 @@ impl Exemption {
 
     /// Whether it covers only what the member receives, and not what it sends.
     pub(super) fn is_of_receiver(self) -> bool {
-        matches!(self, Self::SlowReader | Self::FullInbox)
+        matches!(self, Self::SlowReader | Self::Dropping)
     }
 }

@@ -12,10 +12,6 @@ use super::{Done, Exemption, FAULTS, MemberRun, MessageStep, Note, Parties, Rule
 const KNOWN_AFTER: Duration = Duration::from_secs(5);
 /// Time for which a flush reports a lost broadcast, and any loss with a member that has failed.
 const RECENT_LOSS: Duration = Duration::from_secs(30);
-/// More than the time for which a member that has returned gets its messages directly, which changes the routes to the others.
-const RETURN_TIME: Duration = Duration::from_secs(30);
-/// Minimum time for which a reader waits for a forwarded message whose sequence number it knows.
-const HOLD_MIN: Duration = Duration::from_secs(1);
 /// Time for which a flush waits for a write of key-values.
 const RECENT_WRITE: Duration = Duration::from_secs(60);
 
@@ -76,30 +72,12 @@ struct Debt {
     item: Item,
     is_forwarded: bool,
     progress: Progress,
-    gap: Gap,
-}
-
-/// Whether the reader has given up on a message, by reporting a loss or by reading a later one.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Gap {
-    Unnoticed,
-    /// Has the exemption for a forwarded message as of that moment, so that no later fault counts.
-    Noticed(Option<Exemption>),
-}
-
-impl Gap {
-    fn exemption(self) -> Option<Exemption> {
-        match self {
-            Self::Unnoticed => None,
-            Self::Noticed(exemption) => exemption,
-        }
-    }
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Progress {
     Sent,
-    /// A flush has succeeded, because a forwarder has it.
+    /// A flush has succeeded, so it waits in the inbox of a slow reader with backpressure.
     Confirmed,
     Arrived,
 }
@@ -107,13 +85,13 @@ enum Progress {
 impl Owed {
     fn add(&mut self, step: &MessageStep<'_>, readers: &[MemberRun], number: u64, kind: Kind) {
         let is_forwarded = match kind {
-            Kind::Message(_) => readers.len() > step.max_direct,
+            Kind::Message(_) => false,
             // It also goes to members that have just joined, or have just ended.
             _ => step.running.len().max(step.views.peers(step.by.member).len() + 1) > step.max_direct,
         };
         for &reader in readers.iter().filter(|&&reader| reader != step.by) {
             let item = Item::new(kind, step.now);
-            let debt = Debt { item, is_forwarded, progress: Progress::Sent, gap: Gap::Unnoticed };
+            let debt = Debt { item, is_forwarded, progress: Progress::Sent };
             self.all.entry((step.by, reader)).or_default().insert(number, debt);
         }
     }
@@ -142,33 +120,6 @@ impl Owed {
         }
     }
 
-    /// Records that the reader has read a message, and so gives up on those that it lacks just before it.
-    fn read_past(&mut self, step: &MessageStep<'_>, from: MemberRun, topic: Topic, number: u64) {
-        let Some(debts) = self.all.get_mut(&(from, step.by)) else { return };
-        let earlier = debts.range_mut(..number).rev().map(|(_, debt)| debt);
-        for debt in earlier.filter(|debt| debt.item.kind == Kind::Message(topic)) {
-            if !debt.is_awaited() {
-                break;
-            }
-            debt.notice_gap(step, from.member);
-        }
-    }
-
-    /// Records that the reader has reported a loss. That names no message, so it stands for all that are overdue.
-    fn miss(&mut self, step: &MessageStep<'_>, from: u32, topic: Topic) {
-        let path = |run| (MemberRun { member: from, run }, step.by);
-        for (&(_, reader), debts) in self.all.range_mut(path(0)..=path(u32::MAX)) {
-            if reader != step.by {
-                continue;
-            }
-            for debt in debts.values_mut().filter(|debt| debt.item.kind == Kind::Message(topic)) {
-                if debt.is_awaited() && step.now.since(debt.item.at) >= HOLD_MIN {
-                    debt.notice_gap(step, from);
-                }
-            }
-        }
-    }
-
     /// Judges a flush or a leave that has succeeded for all up to the number `last`.
     fn check_success(&mut self, step: &MessageStep<'_>, last: u64) -> Result<(), String> {
         let by = step.by;
@@ -182,9 +133,9 @@ impl Owed {
                 step.demand(debt.progress == Progress::Arrived, exemption, || {
                     format!("finds that all has arrived, but {reader} lacks {} {number}", debt.item.kind)
                 })?;
-                // Only messages are followed further: a later run of the sender replaces its values.
-                if exemption == Some(Exemption::Forwarded)
-                    && matches!((debt.item.kind, debt.progress), (Kind::Message(_), Progress::Sent))
+                if exemption == Some(Exemption::SlowReader)
+                    && let (Kind::Message(topic), Progress::Sent) = (debt.item.kind, debt.progress)
+                    && step.rules(reader.member, topic).has_backpressure()
                 {
                     debt.progress = Progress::Confirmed;
                 }
@@ -196,23 +147,6 @@ impl Owed {
 }
 
 impl Debt {
-    fn is_awaited(&self) -> bool {
-        self.is_forwarded && self.progress != Progress::Arrived && self.gap == Gap::Unnoticed
-    }
-
-    fn notice_gap(&mut self, step: &MessageStep<'_>, from: u32) {
-        let at = self.item.at;
-        let has_joined = step.running.iter().any(|&other| step.views.alive_since(from, other) > Some(at));
-        let exemption = if has_joined {
-            Some(Exemption::OvertakenForward)
-        } else if step.fault_among(STALLS, Parties::Around(from), at).is_some() {
-            Some(Exemption::StalledForward)
-        } else {
-            None
-        };
-        self.gap = Gap::Noticed(exemption);
-    }
-
     /// Returns why a flush may succeed now without it. The reader has joined at this time.
     fn exemption(&self, step: &MessageStep<'_>, reader: MemberRun, joined: Instant) -> Option<Exemption> {
         let Item { kind, at, .. } = self.item;
@@ -240,9 +174,11 @@ impl Debt {
         } else if kind == Kind::Write && step.was_refused(reader, from, at) {
             Some(Exemption::StoreLimit)
         } else if kind != Kind::Write
-            && let Some(unread) = step.fault_among(UNREAD, path, at)
+            && let Some(unread) = step.fault_among(&[Exemption::SlowReader], path, at)
         {
             Some(unread)
+        } else if matches!(kind, Kind::Message(topic) if !step.rules(to, topic).has_backpressure()) {
+            step.fault_among(&[Exemption::Dropping], path, at)
         } else if self.is_forwarded {
             Some(Exemption::Forwarded)
         } else {
@@ -251,16 +187,8 @@ impl Debt {
     }
 }
 
-/// The exemptions under which the notes of a program do not show what has arrived in its inboxes.
-const UNREAD: &[Exemption] = &[Exemption::SlowReader, Exemption::FullInbox];
-/// The faults that can delay a message on a connection for seconds, without breaking it.
-const STALLS: &[Exemption] = {
-    use Exemption::{BlackHole, Cut, Loss, Move, SlowHost, SlowLink};
-    &[Cut, Move, BlackHole, SlowHost, SlowLink, Loss]
-};
-
-/// If a flush or a leave succeeds, all that the member has sent or written has arrived at each receiver that lives. What
-/// travels through others arrives later, unless there is a fault.
+/// If a flush or a leave succeeds, all that the member has sent or written has arrived at each receiver that lives. An
+/// inbox with backpressure keeps those messages until they are read.
 pub(super) fn done(owed: &mut Owed, step: &MessageStep<'_>) -> Result<(), String> {
     let by = step.by;
     match *step.note {
@@ -270,19 +198,16 @@ pub(super) fn done(owed: &mut Owed, step: &MessageStep<'_>) -> Result<(), String
         }
         Note::Broadcast { number } => owed.add_for_all(step, number, Kind::Broadcast),
         Note::Stored { number } => owed.add_for_all(step, number, Kind::Write),
-        Note::Read { from, topic, number, rules: Rules::Coalesces } => {
+        Note::Read { from, topic, number } if step.rules(by.member, topic) == Rules::Coalesces => {
             // It has replaced the earlier messages of its topic, so they have arrived, too.
             for (_, debts) in owed.all.range_mut((from, MemberRun { run: 0, ..by })..=(from, by)) {
                 debts.retain(|&other, debt| other >= number || debt.item.kind != Kind::Message(topic));
             }
             owed.arrive((from, by), number, None);
         }
-        Note::Read { from, topic, number, .. } => {
-            owed.read_past(step, from, topic, number);
+        Note::Read { from, number, .. } | Note::Heard { from, number } => {
             owed.arrive((from, by), number, None);
         }
-        Note::Missed { from, topic, .. } => owed.miss(step, from, topic),
-        Note::Heard { from, number } => owed.arrive((from, by), number, None),
         Note::Copied { of, version: Some((run, last)), .. } => {
             owed.arrive((MemberRun { member: of, run }, by), last, Some(Kind::Write));
         }
@@ -299,16 +224,8 @@ pub(super) fn done(owed: &mut Owed, step: &MessageStep<'_>) -> Result<(), String
         Note::Settled if step.stays(by) => {
             for (&(from, _), debts) in owed.all.iter_mut().filter(|((_, reader), _)| *reader == by) {
                 for (number, debt) in debts.iter().filter(|(_, debt)| debt.progress == Progress::Confirmed) {
-                    let around = Parties::Around(by.member);
-                    let leave = step.fault_among(&[Exemption::Leave], around, debt.item.at);
-                    let has_returned = step.running.iter().any(|other| {
-                        step.views.has_returned(from.member, other.member, debt.item.at - RETURN_TIME)
-                    });
-                    let has_new_routes = leave.is_some() || has_returned;
-                    let exemption = step
-                        .fault(around, debt.item.at)
-                        .or(has_new_routes.then_some(Exemption::OvertakenForward))
-                        .or(debt.gap.exemption());
+                    let path = Parties::Path { from: from.member, to: by.member };
+                    let exemption = step.fault_among(&[Exemption::Interference], path, debt.item.at);
                     step.demand(false, exemption, || {
                         format!("lacks message {number} of {from}, which has found that all has arrived")
                     })?;
@@ -369,8 +286,9 @@ impl Handoffs {
         let by = step.by.member;
         let peers: Vec<_> = handoff.peers.iter().filter(|peer| !step.leavers.contains(peer)).collect();
         let has_rival = |(name, _): &(String, _)| self.writers.get(name).is_some_and(|all| all.len() > 1);
-        let unread =
-            |peer: &&MemberRun| step.fault_among(UNREAD, Parties::Path { from: by, to: peer.member }, at);
+        let unread = |peer: &&MemberRun| {
+            step.fault_among(&[Exemption::SlowReader], Parties::Path { from: by, to: peer.member }, at)
+        };
         let has_later_peer = || step.views.live_peers(by).iter().any(|peer| !handoff.peers.contains(peer));
         if peers.is_empty() {
             Some(Exemption::Alone)

@@ -5,21 +5,24 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
-use swim_core::{Addr, Fact, Incarnation, Instant, State, Transmit};
+use swim_core::{Fact, Instant, State};
 use swim_talk::StoreConfig;
 
 use super::delivery::{Expected, Gap, Ledger};
 use super::links::REACH;
+use super::order::PUBLISHED;
 use super::tally::Tally;
 use super::views::{Views, run_of};
 use super::{
     DISCONNECTS, Done, Exemption, FaultLog, Judgements, LINGERING, MemberRun, MessageLaw, Note, NoteReader,
-    Parties, Scope, laws,
+    Parties, Rules, Scope, Topic, laws,
 };
 use crate::{Broken, Call, Checker, NodeId, Notice, Program, Step};
 
 /// Number of bytes that a send queue certainly holds, and that a link without a limit carries in a second.
 const QUEUE_BYTES: f64 = 4e6;
+/// Less than the time for which a session outlasts a verdict of death.
+const LONG_DEATH: Duration = Duration::from_secs(590);
 /// Longest message that is not noted as large.
 const SHORT_BYTES: u64 = 1_024;
 
@@ -39,10 +42,11 @@ pub(super) struct MessageStep<'a> {
     pub(super) ended: &'a BTreeMap<MemberRun, Instant>,
     pub(super) views: &'a Views,
     pub(super) faults: &'a FaultLog,
-    /// Maximum number of receivers of a message that no other member forwards.
+    /// Maximum number of receivers of a broadcast or a write that no other member forwards.
     pub(super) max_direct: usize,
     pub(super) store_limits: StoreConfig,
     refusals: &'a Refusals,
+    rules: &'a BTreeMap<u32, Rules>,
     /// The exemptions that the law accepts.
     exemptions: &'a [Exemption],
     tally: &'a RefCell<Tally>,
@@ -100,6 +104,11 @@ impl MessageStep<'_> {
             .is_some_and(|end| end.since(at) <= REACH || may_be_delayed(self.faults, path, at))
     }
 
+    /// Returns the rules of the inbox in which a member receives a topic.
+    pub(super) fn rules(&self, member: u32, topic: Topic) -> Rules {
+        self.rules.get(&member).copied().filter(|_| topic < PUBLISHED).unwrap_or(Rules::WaitsWhileRead)
+    }
+
     pub(super) fn has_slow_links(&self) -> bool {
         self.fault_among(&[Exemption::SlowLink], Parties::Around(self.by.member), self.now).is_some()
     }
@@ -145,15 +154,15 @@ pub(crate) struct MessageJudge {
     clock: Instant,
     faults: FaultLog,
     pub(super) views: Views,
-    /// Each observer with a subject that it has declared dead while that was running.
-    false_deaths: BTreeSet<(u32, u32)>,
+    /// Each observer with a subject that it has declared dead while that was running, and since when.
+    false_deaths: BTreeMap<(u32, u32), Instant>,
     running: BTreeSet<MemberRun>,
     leavers: BTreeSet<MemberRun>,
     ended: BTreeMap<MemberRun, Instant>,
     /// Number of the last message of each run that a successful flush has covered.
     flushed: BTreeMap<MemberRun, u64>,
-    /// Each leaving run, with a member to which a datagram of it was lost.
-    dropped_farewells: BTreeSet<(MemberRun, u32)>,
+    /// The rules of each member's inbox for published messages. Its other inboxes have the default.
+    rules: BTreeMap<u32, Rules>,
     /// The phase of each member whose process is about to end, or has crashed.
     exits: BTreeMap<u32, Exit>,
     refusals: Refusals,
@@ -176,6 +185,7 @@ enum Exit {
     Left {
         since: Instant,
         has_sent_all: bool,
+        has_failed: bool,
     },
     Crashed,
 }
@@ -188,12 +198,12 @@ impl MessageJudge {
             clock: Instant::ZERO,
             faults,
             views: Views::default(),
-            false_deaths: BTreeSet::new(),
+            false_deaths: BTreeMap::new(),
             running: BTreeSet::new(),
             leavers: BTreeSet::new(),
             ended: BTreeMap::new(),
             flushed: BTreeMap::new(),
-            dropped_farewells: BTreeSet::new(),
+            rules: BTreeMap::new(),
             exits: BTreeMap::new(),
             refusals: Refusals::new(),
             drained_at: BTreeMap::new(),
@@ -210,7 +220,8 @@ impl MessageJudge {
         self.tallies.clone()
     }
 
-    pub(super) fn start(&mut self, now: Instant, run: MemberRun) {
+    pub(super) fn start(&mut self, now: Instant, run: MemberRun, rules: Rules) {
+        self.rules.insert(run.member, rules);
         if let Some(Exit::Crashed) = self.exits.get(&run.member) {
             self.exits.remove(&run.member);
             self.faults.add(Exemption::Crash, Scope::Member(run.member), now);
@@ -224,12 +235,10 @@ impl MessageJudge {
         let Some(run) = run_of(member, &self.running).map(|run| MemberRun { member, run }) else { return };
         self.running.remove(&run);
         self.views.forget(now, member);
-        for (observer, subject) in std::mem::take(&mut self.false_deaths) {
-            if observer == member || subject == member {
-                self.faults.end(Exemption::FalseDeath, Scope::Pair(observer, subject), now);
-            } else {
-                self.false_deaths.insert((observer, subject));
-            }
+        for ((observer, subject), _) in
+            self.false_deaths.extract_if(.., |&(a, b), _| a == member || b == member)
+        {
+            self.faults.end(Exemption::FalseDeath, Scope::Pair(observer, subject), now);
         }
         let exit = self.exits.remove(&member);
         let ended = match exit {
@@ -239,13 +248,13 @@ impl MessageJudge {
         self.ended.insert(run, ended);
         let mut ledger = std::mem::take(&mut self.ledger);
         ledger.end(run, |reader, message| match exit {
-            Some(Exit::Left { has_sent_all: true, .. }) => {
-                self.excuse_after_leave(run, ended, reader, message)
+            Some(Exit::Left { has_sent_all, has_failed, .. }) => {
+                let excuse = self.excuse_after_leave(run, has_failed.then_some(ended), reader, message);
+                // Its last messages were never queued, so no gap counts them.
+                excuse.or_else(|| {
+                    self.excuse_after_crash(run, ended, reader, message).filter(|_| !has_sent_all)
+                })
             }
-            // Its last messages were never queued, so its farewell does not count them.
-            Some(Exit::Left { .. }) => self
-                .excuse_after_leave(run, ended, reader, message)
-                .or_else(|| self.excuse_after_crash(run, ended, reader, message)),
             _ => self.excuse_after_crash(run, ended, reader, message),
         });
         self.ledger = ledger;
@@ -259,31 +268,22 @@ impl MessageJudge {
         }
     }
 
-    /// Returns why a reader need not know that it has missed a message of a run that began to leave at `since`.
+    /// Returns why a reader need not know that it has missed a message of a run that has left. `failed_since` is the start
+    /// of its leave, if that has failed.
     fn excuse_after_leave(
         &self,
         run: MemberRun,
-        since: Instant,
+        failed_since: Option<Instant>,
         reader: u32,
         message: &Expected,
     ) -> Option<Exemption> {
-        let disconnects = |exemption| DISCONNECTS.contains(&exemption);
-        let loses = |exemption| disconnects(exemption) || exemption == Exemption::Crash;
         let path = Parties::Path { from: run.member, to: reader };
-        let is_dropped = self.dropped_farewells.contains(&(run, reader));
-        let separates = |exemption| {
-            disconnects(exemption) || is_dropped && matches!(exemption, Exemption::Cut | Exemption::Move)
-        };
-        if self.faults.find(separates, path, since).is_some() {
-            Some(Exemption::LostFarewell)
-        } else if message.is_forwarded
-            && self.faults.find(loses, Parties::Around(run.member), message.at).is_some()
-        {
-            Some(Exemption::LostForward)
-        } else if is_dropped {
-            Some(Exemption::DroppedFarewell)
+        let loses = |exemption| matches!(exemption, Exemption::Loss | Exemption::Cut | Exemption::Move);
+        if failed_since.is_some_and(|since| self.faults.find(loses, path, since).is_some()) {
+            // The counts of its last messages travel in datagrams, and it cannot stay to repeat them.
+            Some(Exemption::FailedLeave)
         } else {
-            None
+            self.faults.find(|exemption| DISCONNECTS.contains(&exemption), path, message.at)
         }
     }
 
@@ -295,12 +295,10 @@ impl MessageJudge {
         reader: u32,
         message: &Expected,
     ) -> Option<Exemption> {
-        let from = run.member;
-        let is_direct = !message.is_forwarded;
         let is_flushed = self.flushed.get(&run).is_some_and(|&last| message.position.1 <= last);
-        let is_recent = at.since(message.at) <= REACH && !(is_direct && is_flushed);
-        let parties = if is_direct { Parties::Path { from, to: reader } } else { Parties::Around(from) };
-        (is_recent || may_be_delayed(&self.faults, parties, message.at)).then_some(Exemption::SenderGone)
+        let is_recent = at.since(message.at) <= REACH && !is_flushed;
+        let path = Parties::Path { from: run.member, to: reader };
+        (is_recent || may_be_delayed(&self.faults, path, message.at)).then_some(Exemption::SenderGone)
     }
 
     /// Records the state in which an observer knows another member.
@@ -308,11 +306,15 @@ impl MessageJudge {
         self.views.record(now, observer, subject, state);
         let scope = Scope::Pair(observer, subject.member);
         if state == State::Dead && self.running.contains(&subject) {
-            if self.false_deaths.insert((observer, subject.member)) {
+            self.false_deaths.entry((observer, subject.member)).or_insert_with(|| {
                 self.faults.begin(Exemption::FalseDeath, scope);
-            }
-        } else if self.false_deaths.remove(&(observer, subject.member)) {
+                now
+            });
+        } else if let Some(since) = self.false_deaths.remove(&(observer, subject.member)) {
             self.faults.end(Exemption::FalseDeath, scope, now);
+            if now.since(since) >= LONG_DEATH {
+                self.faults.add(Exemption::LongDeath, scope, now);
+            }
         }
     }
 
@@ -327,14 +329,19 @@ impl MessageJudge {
                     Exit::Leaving { since: now }
                 });
             }
-            Note::Left(Done { unsent, .. }) => {
+            Note::Left(Done { unsent, ref error, .. }) => {
                 if let Some(&Exit::Leaving { since }) = self.exits.get(&by.member) {
-                    self.exits.insert(by.member, Exit::Left { since, has_sent_all: unsent == 0 });
+                    self.exits.insert(
+                        by.member,
+                        Exit::Left { since, has_sent_all: unsent == 0, has_failed: error.is_some() },
+                    );
                 }
             }
             Note::Flushed(Done { last, error: None, .. }) => drop(self.flushed.insert(by, last)),
             Note::ReadsSlowly { until } => self.faults.add(Exemption::SlowReader, scope, until),
-            Note::Overflows => self.faults.add(Exemption::FullInbox, scope, now),
+            Note::Overflows if self.rules.get(&by.member).is_some_and(|rules| !rules.has_backpressure()) => {
+                self.faults.add(Exemption::Dropping, scope, now);
+            }
             Note::Refused { of, is_refused } => {
                 self.refusals.insert((by, of), (!is_refused).then_some(now));
             }
@@ -361,7 +368,7 @@ impl MessageJudge {
             self.ledger.record_unjudged(by, note);
             return Ok(());
         }
-        let gaps = self.ledger.record(now, by, note, &self.running, self.max_direct);
+        let gaps = self.ledger.record(now, by, note, &self.running);
         for (law, (_, tally)) in self.laws.iter_mut().zip(self.tallies.0.iter()) {
             let step = MessageStep {
                 now,
@@ -377,6 +384,7 @@ impl MessageJudge {
                 max_direct: self.max_direct,
                 store_limits: self.store_limits,
                 refusals: &self.refusals,
+                rules: &self.rules,
                 exemptions: &law.exemptions,
                 tally,
             };
@@ -391,15 +399,9 @@ impl Checker<Program> for MessageJudge {
         let by = step.machine.run();
         self.clock = step.machine.clock();
         if matches!(step.call, Call::Start) {
-            self.start(step.now, by);
+            self.start(step.now, by, step.machine.rules());
         }
         for event in step.events.iter().filter(|event| !matches!(event.fact, Fact::Updated { .. })) {
-            // Each other refutation raises the incarnation.
-            if let Fact::SelfRefuted { member } = &event.fact
-                && member.incarnation == Incarnation::default()
-            {
-                self.ledger.raise_epoch(step.now, by.member);
-            }
             if let Some((subject, state)) = event.fact.member().and_then(|name| step.machine.view_of(name))
                 && subject.member != by.member
             {
@@ -408,37 +410,12 @@ impl Checker<Program> for MessageJudge {
         }
         let node = crate::laws::HasNode::node(step.machine);
         self.views.record_contact(step.now, by.member, node.contact());
-        // The network gives no notice of a datagram to an address without a listener.
-        for sent in step.sent.iter().filter(|_| self.leavers.contains(&by)) {
-            if let Transmit::Datagram { ref to } = sent.transmit
-                && step.machines.at(to).is_none()
-                && let Some(NodeId(reader)) = moved_from(step, to)
-            {
-                self.dropped_farewells.insert((by, reader));
-            }
-        }
         self.notes.unread(step.machine).iter().try_for_each(|note| self.check_note(step.now, by, note))
     }
 
     fn notice(&mut self, now: Instant, notice: &Notice<'_>) {
-        match *notice {
-            Notice::Crashed(NodeId(member)) => self.end(now, member),
-            Notice::Datagram { from: NodeId(member), to, delays: [None, None], .. } => {
-                let run = run_of(member, &self.running).map(|run| MemberRun { member, run });
-                if let Some(run) = run.filter(|run| self.leavers.contains(run)) {
-                    self.dropped_farewells.insert((run, to.0));
-                }
-            }
-            _ => {}
+        if let Notice::Crashed(NodeId(member)) = *notice {
+            self.end(now, member);
         }
     }
-}
-
-/// Returns the running process that a member still knows under an address at which nobody listens.
-fn moved_from(step: &Step<'_, Program>, addr: &Addr) -> Option<NodeId> {
-    let known = step.machine.talk().node().members().filter(|member| member.addr() == *addr);
-    known.filter_map(|member| step.machine.view_of(member.name())).find_map(|(run, _)| {
-        let peer = NodeId(run.member);
-        (step.machines.get(peer)?.run() == run && step.machines.is_running(peer)).then_some(peer)
-    })
 }

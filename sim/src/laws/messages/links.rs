@@ -30,7 +30,7 @@ pub(super) fn reach(arrivals: &mut Arrivals, step: &MessageStep<'_>) -> Result<(
             return Ok(());
         }
         Note::Sent { number, ref to, is_for_all, .. } => {
-            starts.insert((by, number), (step.now, to.len() > step.max_direct));
+            starts.insert((by, number), (step.now, false));
             if is_for_all && to.len() < step.running.len() {
                 for reader in step.running.iter().filter(|reader| !to.contains(reader)) {
                     let exemption =

@@ -61,9 +61,20 @@ pub enum Rules {
     Drops,
     /// Applies backpressure to senders.
     Waits,
+    /// Applies backpressure until the program has read nothing for 10 s. This is the default.
+    WaitsWhileRead,
     /// Keeps the latest message only; replaced ones are not reported as missed.
     Coalesces,
 }
+
+impl Rules {
+    fn has_backpressure(self) -> bool {
+        matches!(self, Self::Waits | Self::WaitsWhileRead)
+    }
+}
+
+/// Time without a read after which a full inbox with the default policy drops messages.
+pub(crate) const LONG_PAUSE: Duration = Duration::from_secs(10);
 
 /// An action of a simulated program, or something that it received.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -72,15 +83,17 @@ pub enum Rules {
 pub enum Note {
     /// The run started.
     Began,
-    /// A message was accepted for these receivers. Numbers increase within a run. `is_certain` is false if the sender was
-    /// told that delivery is uncertain.
+    /// A message was accepted for these receivers. Numbers increase within a run. `is_certain` is false if the program
+    /// cannot tell which of them get it.
     Sent { topic: Topic, number: u64, to: Vec<MemberRun>, is_certain: bool, is_for_all: bool },
+    /// The program was told that some receivers of this message will not get it.
+    Skips { number: u64 },
     /// A message was received.
-    Read { from: MemberRun, topic: Topic, number: u64, rules: Rules },
+    Read { from: MemberRun, topic: Topic, number: u64 },
     /// `count` messages were reported as missed in this place.
     Missed { from: u32, topic: Topic, count: u64 },
-    /// The program receives nothing until this time.
-    Pauses { until: Instant },
+    /// The program reads the inbox of this topic again, after at least 10 s in which messages have waited there.
+    Resumes { topic: Topic },
     /// A broadcast was sent to all members.
     Broadcast { number: u64 },
     /// A broadcast was received.
@@ -213,13 +226,14 @@ impl fmt::Display for Note {
                 write!(f, "sends message {number} on topic {topic} to")?;
                 to.iter().try_for_each(|run| write!(f, " {run}"))
             }
-            Self::Read { from, topic, number, .. } => {
+            Self::Skips { number } => write!(f, "skips some receivers of message {number}"),
+            Self::Read { from, topic, number } => {
                 write!(f, "receives message {number} of {from} on topic {topic}")
             }
             Self::Missed { from, topic, count } => {
                 write!(f, "misses {count} messages of n{from} on topic {topic}")
             }
-            Self::Pauses { until } => write!(f, "pauses until {until}"),
+            Self::Resumes { topic } => write!(f, "reads topic {topic} again after a long pause"),
             Self::Broadcast { number } => write!(f, "sends broadcast {number}"),
             Self::Heard { from, number } => write!(f, "receives broadcast {number} of {from}"),
             Self::MissedEvents { from, count } => write!(f, "misses {count} broadcasts of n{from}"),
@@ -323,12 +337,11 @@ fn laws() -> Vec<MessageLaw> {
     };
     vec![
         law("order", Box::new(delivery::order), &[], &[]),
-        law("sequence", with_memory(order::sequence), &[],
-            &[Interference, Forwarded, Coalescing]),
-        law("count", Box::new(delivery::count), &[],
-            &[SenderGone, ReceiverGone, LostFarewell, Forwarded, Coalescing, RaisedEpoch, LostForward, DroppedFarewell]),
+        law("sequence", with_memory(order::sequence), &[], &[Interference, Coalescing]),
+        law("count", Box::new(delivery::count), DISCONNECTS,
+            &[SenderGone, ReceiverGone, Coalescing, LongDeath, FailedLeave]),
         law("wait", with_memory(delivery::wait), DISCONNECTS,
-            &[Crash, Leave, SenderGone, ReceiverGone, LostFarewell, LongPause, FailedLeave, LostForward]),
+            &[SenderGone, ReceiverGone, LongPause, Silence, FailedLeave]),
         law("broadcast", with_memory(delivery::broadcast), &[], &[SenderGone, Old]),
         law("end", with_memory(calls::end), &[], &[]),
         law("truth", with_memory(calls::truth), &[], &[]),
@@ -339,17 +352,16 @@ fn laws() -> Vec<MessageLaw> {
         law("begun", with_memory(queues::begun), DISCONNECTS,
             &[Crash, Leave, SenderGone, ShortTimeout]),
         law("share", with_memory(queues::share), FAULTS,
-            &[Leave, SlowReader, FullInbox, SpeedChange, DeadLink, Forwarded]),
+            &[Leave, SlowReader, Dropping, SpeedChange, DeadLink]),
         law("store", with_memory(stores::store), &[], &[StoreLimit]),
         law("lease", with_memory(stores::lease), &[], &[SlowHost, Leave]),
         law("room", with_memory(stores::room), &[], &[StoreLimit]),
         law("departed", with_memory(stores::departed), FAULTS, &[SlowLink]),
         law("turns", with_memory(stores::turns), &[], &[]),
-        law("done", with_memory(flushes::done), DISCONNECTS,
-            &[Crash, SlowReader, FullInbox, DeclaredDead, ReceiverGone, Forwarded, Reported, Old, StoreLimit,
-                FullQueue, OvertakenForward, StalledForward]),
+        law("done", with_memory(flushes::done), &[Interference],
+            &[SlowReader, Dropping, DeclaredDead, ReceiverGone, Forwarded, Reported, Old, StoreLimit]),
         law("handoff", with_memory(flushes::handoff), &[],
-            &[SlowReader, FullInbox, ReceiverGone, Reported, Old, StoreLimit, Overwritten, Alone]),
+            &[SlowReader, ReceiverGone, Reported, Old, StoreLimit, Overwritten, Alone]),
         law("flush", with_memory(flushes::flush), FAULTS,
             &[Leave, SlowReader, SlowLink, FullQueue, DeadLink, WrongView, ShortTimeout, StoreLimit, NoPeer]),
         law("early", with_memory(lifetime::early), &[], &[]),
@@ -409,9 +421,16 @@ mod tests {
     fn judge(faults: FaultLog, limits: StoreConfig) -> MessageJudge {
         let mut judge = MessageJudge::new(faults, 64, limits);
         for (run, other) in [(A, B), (B, A)] {
-            judge.start(at(0), run);
+            judge.start(at(0), run, Rules::Drops);
             judge.views.record(at(0), run.member, other, State::Alive);
         }
+        judge
+    }
+
+    /// Returns a judge like [`judge`], for which `B` has an inbox with these rules.
+    fn judge_of(rules: Rules, faults: FaultLog) -> MessageJudge {
+        let mut judge = judge(faults, StoreConfig::new());
+        judge.start(at(0), B, rules);
         judge
     }
 
@@ -427,12 +446,8 @@ mod tests {
         (20_000, A, Note::Sent { topic: 0, number, to: vec![A, B], is_certain: true, is_for_all: true })
     }
 
-    fn read_with(number: u64, rules: Rules) -> (u64, MemberRun, Note) {
-        (20_001, B, Note::Read { from: A, topic: 0, number, rules })
-    }
-
     fn read(number: u64) -> (u64, MemberRun, Note) {
-        read_with(number, Rules::Drops)
+        (20_001, B, Note::Read { from: A, topic: 0, number })
     }
 
     fn missed(count: u64) -> (u64, MemberRun, Note) {
@@ -479,7 +494,7 @@ mod tests {
     fn messages_keep_their_order_across_the_topics_of_one_subscription() {
         let overtaken_on = |topic| {
             let first = Note::Sent { topic, number: 1, to: vec![A, B], is_certain: true, is_for_all: true };
-            let late = Note::Read { from: A, topic, number: 1, rules: Rules::Drops };
+            let late = Note::Read { from: A, topic, number: 1 };
             violated([(20_000, A, first), sent(2), read(2), (20_002, B, late)])
         };
         assert_eq!([overtaken_on(1), overtaken_on(8)], [Some("sequence"), None]);
@@ -499,26 +514,42 @@ mod tests {
     }
 
     #[test]
-    fn a_reader_with_backpressure_misses_nothing_unless_it_pauses_too_long() {
-        let lossy = || [sent(1), sent(2), missed(1), read_with(2, Rules::Waits)];
-        let pause = |ms: u64| (15_000, B, Note::Pauses { until: at(15_000 + ms) });
-        assert_eq!(violated(lossy()), Some("wait"));
-        assert_eq!(violated([pause(9_000)].into_iter().chain(lossy())), Some("wait"));
-        assert_eq!(violated([pause(11_000)].into_iter().chain(lossy())), None);
+    fn a_reader_with_backpressure_misses_nothing_unless_it_pauses_with_the_default_policy() {
+        let after = |rules, pause: Option<Topic>| {
+            let pause = pause.map(|topic| (20_001, B, Note::Resumes { topic }));
+            let notes = [sent(1), sent(2)].into_iter().chain(pause).chain([missed(1), read(2)]);
+            violated_in(judge_of(rules, FaultLog::default()), notes)
+        };
+        assert_eq!(after(Rules::WaitsWhileRead, Some(1)), None);
+        assert_eq!(after(Rules::WaitsWhileRead, None), Some("wait"));
+        assert_eq!(after(Rules::WaitsWhileRead, Some(8)), Some("wait"));
+        assert_eq!(after(Rules::Waits, Some(1)), Some("wait"));
     }
 
     #[test]
-    fn only_a_broken_connection_excuses_a_loss_with_backpressure_or_an_overtaken_message() {
+    fn a_slow_reader_keeps_what_a_flush_has_confirmed_unless_it_has_chosen_to_drop() {
+        let with = |rules, last| {
+            let slow = (19_000, B, Note::ReadsSlowly { until: at(60_000) });
+            let notes = [slow, sent(1), left(None), (50_000, B, Note::Resumes { topic: 0 }), last, SETTLED];
+            violated_in(judge_of(rules, FaultLog::default()), notes)
+        };
+        assert_eq!(with(Rules::WaitsWhileRead, read(1)), None);
+        assert_eq!(with(Rules::WaitsWhileRead, missed(1)), Some("done"));
+        assert_eq!(with(Rules::Drops, missed(1)), None);
+    }
+
+    #[test]
+    fn only_a_false_death_excuses_a_loss_with_backpressure_and_no_fault_an_overtaken_message() {
         let other_topic =
             Note::Sent { topic: 1, number: 1, to: vec![B], is_certain: true, is_for_all: false };
-        let late = Note::Read { from: A, topic: 1, number: 1, rules: Rules::Drops };
-        let lost = vec![sent(1), sent(2), missed(1), read_with(2, Rules::Waits)];
+        let late = Note::Read { from: A, topic: 1, number: 1 };
+        let lost = vec![sent(1), sent(2), missed(1), read(2)];
         let overtaken = vec![(20_000, A, other_topic), sent(2), read(2), (20_002, B, late)];
         for (law, notes) in [("wait", lost), ("sequence", overtaken)] {
             let during = |exemption, scope| {
                 let faults = FaultLog::default();
                 faults.add(exemption, scope, at(20_000));
-                violated_in(judge(faults, StoreConfig::new()), notes.clone())
+                violated_in(judge_of(Rules::Waits, faults), notes.clone())
             };
             for &fault in FAULTS.iter().filter(|&&fault| fault != Exemption::Interference) {
                 assert_eq!(during(fault, Scope::All), Some(law), "{fault:?}");
@@ -531,7 +562,7 @@ mod tests {
     /// Returns the law that is violated if `A` crashes at this time after these notes, and nothing else arrives.
     fn violated_by_crash(ms: u64, notes: &[(u64, MemberRun, Note)]) -> Option<&'static str> {
         let mut judge = judge(FaultLog::default(), StoreConfig::new());
-        judge.start(at(0), MemberRun { member: 2, run: 0 });
+        judge.start(at(0), MemberRun { member: 2, run: 0 }, Rules::Drops);
         for (ms, by, note) in notes {
             judge.check_note(at(*ms), *by, note).expect("no violation before the crash");
         }
@@ -650,7 +681,7 @@ mod tests {
             Note::Sent { number, to, .. } => {
                 Note::Sent { topic: 8, number, to, is_certain: true, is_for_all: true }
             }
-            _ => Note::Read { from: A, topic: 8, number: 1, rules: Rules::Drops },
+            _ => Note::Read { from: A, topic: 8, number: 1 },
         };
         let start = [large, (20_000, A, long(sent(1).2)), sent(2)];
         let end = (28_000, B, long(read(1).2));

@@ -7,7 +7,7 @@ use swim_core::Instant;
 use super::{Exemption, MemberRun, MessageStep, Note, Parties, Rules, Topic};
 
 /// Number of the topics in a program's subscription for published messages. Its other subscription has the rest.
-const PUBLISHED: Topic = 8;
+pub(super) const PUBLISHED: Topic = 8;
 
 /// Returns whether a program reads two topics in one subscription.
 pub(super) fn share_subscription(one: Topic, other: Topic) -> bool {
@@ -16,19 +16,18 @@ pub(super) fn share_subscription(one: Topic, other: Topic) -> bool {
 
 #[derive(Default)]
 pub(super) struct Sequences {
-    /// Start of each message by its sender and number, and whether other members forward it.
-    sent: BTreeMap<(MemberRun, u64), (Instant, bool)>,
+    /// Start of each message by its sender and number.
+    sent: BTreeMap<(MemberRun, u64), Instant>,
     /// Topic and number of the latest message that each reader has of each sender, in each of its subscriptions.
     read: BTreeMap<(MemberRun, MemberRun, bool), (Topic, u64)>,
 }
 
-/// What one subscription receives from one sender keeps its order, across all of its topics. That holds on one route: a message
-/// on a connection that breaks, or through other members, may arrive after a later one on another topic.
+/// What one subscription receives from one sender keeps its order, across all of its topics.
 pub(super) fn sequence(sequences: &mut Sequences, step: &MessageStep<'_>) -> Result<(), String> {
-    if let Note::Sent { number, ref to, .. } = *step.note {
-        sequences.sent.insert((step.by, number), (step.now, to.len() > step.max_direct));
+    if let Note::Sent { number, .. } = *step.note {
+        sequences.sent.insert((step.by, number), step.now);
     }
-    let Note::Read { from, topic, number, rules } = *step.note else { return Ok(()) };
+    let Note::Read { from, topic, number } = *step.note else { return Ok(()) };
     let latest = sequences.read.entry((step.by, from, topic < PUBLISHED)).or_insert((topic, number));
     let (latest_topic, latest_number) = *latest;
     if latest_number < number {
@@ -38,14 +37,11 @@ pub(super) fn sequence(sequences: &mut Sequences, step: &MessageStep<'_>) -> Res
     if latest_topic == topic {
         return Ok(());
     }
-    let sent = |number| sequences.sent.get(&(from, number)).copied().unwrap_or((step.now, false));
-    let (start, is_forwarded) = sent(number);
+    let start = sequences.sent.get(&(from, number)).copied().unwrap_or(step.now);
     let path = Parties::Path { from: from.member, to: step.by.member };
-    let exemption = if rules == Rules::Coalesces {
+    let exemption = if step.rules(step.by.member, topic) == Rules::Coalesces {
         // Such an inbox puts a message in the place of an earlier one.
         Some(Exemption::Coalescing)
-    } else if is_forwarded || sent(latest_number).1 {
-        Some(Exemption::Forwarded)
     } else {
         step.fault(path, start)
     };

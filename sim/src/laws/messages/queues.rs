@@ -165,7 +165,6 @@ struct Sent {
     bytes: u64,
     /// Set for a short message with few others of its subscription before it.
     is_alone: bool,
-    is_forwarded: bool,
 }
 
 /// A short message waits for a long one to another subscription only as long as the link needs for 1.5 MB. That includes the
@@ -186,8 +185,7 @@ pub(super) fn share(shares: &mut Shares, step: &MessageStep<'_>) -> Result<(), S
             for &reader in to.iter().filter(|&&reader| is_certain && reader != by) {
                 let path = shares.paths.entry((by, reader)).or_default();
                 let is_alone = bytes == 0 && !path.has_backlog(topic);
-                let is_forwarded = to.len() > step.max_direct;
-                path.under_way.insert((topic, number), Sent { at, bytes, is_alone, is_forwarded });
+                path.under_way.insert((topic, number), Sent { at, bytes, is_alone });
             }
         }
         Note::Read { from, topic, number, .. } => {
@@ -197,20 +195,18 @@ pub(super) fn share(shares: &mut Shares, step: &MessageStep<'_>) -> Result<(), S
                 path.under_way.remove(&earlier);
             }
             let Some(sent) = path.under_way.remove(&(topic, number)) else { return Ok(()) };
-            if sent.is_alone && !sent.is_forwarded && now.since(sent.at) > LATENCY_MAX {
+            if sent.is_alone && now.since(sent.at) > LATENCY_MAX {
                 path.short.push((sent.at, now));
             }
             if sent.bytes >= LONG {
                 let allowed =
                     LATENCY_MAX + now.since(sent.at).mul_f64(f64::from(AHEAD_MAX) / sent.bytes as f64);
-                let open = path.under_way.values().filter(|it| it.is_alone && !it.is_forwarded);
+                let open = path.under_way.values().filter(|it| it.is_alone);
                 let beside = path.short.iter().copied().chain(open.map(|it| (it.at, now)));
                 let waits = beside.filter(|&(at, _)| at >= sent.at).map(|(at, read)| read.since(at));
                 let time = waits.max().unwrap_or_default();
                 let path = Parties::Path { from: from.member, to: by.member };
-                let exemption = if sent.is_forwarded {
-                    Some(Exemption::Forwarded)
-                } else if step.faults.has_speed_changed(sent.at, now) {
+                let exemption = if step.faults.has_speed_changed(sent.at, now) {
                     // The long message shows only the mean speed.
                     Some(Exemption::SpeedChange)
                 } else {

@@ -107,11 +107,6 @@ impl Views {
         view.state == State::Dead || view.dead_until >= Some(since)
     }
 
-    /// Whether the observer has ceased to consider the subject dead at any time from `since` on.
-    pub(super) fn has_returned(&self, observer: u32, subject: u32, since: Instant) -> bool {
-        self.all.get(&(observer, subject)).is_some_and(|view| view.dead_until >= Some(since))
-    }
-
     /// Returns the time since which the observer considers this run alive.
     pub(super) fn alive_since(&self, observer: u32, subject: MemberRun) -> Option<Instant> {
         let view = self.all.get(&(observer, subject.member))?;

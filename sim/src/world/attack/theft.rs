@@ -22,6 +22,7 @@ use swim_core::{
 use crate::engine::fault::Eavesdropper;
 use crate::laws::theft::{Theft, lie};
 use crate::world::population::Population;
+use crate::world::program::TOPICS;
 use crate::world::{Participant, World};
 use crate::{Cluster, ExternalPeer, Letter, Mailbox, NodeId, Rng};
 
@@ -42,8 +43,8 @@ mod talk {
     pub(super) const ASK: u8 = 1;
     pub(super) const BROADCAST: u8 = 8;
     pub(super) const FORWARD: u8 = 11;
-    /// Register with the flags and the topics of a member, eight bytes each.
-    pub(super) const TOPICS: &str = "talk/50";
+    /// The subject of a topic without parents, schema and name.
+    pub(super) const SUBJECT: [u8; 4] = [0; 4];
 }
 
 /// Starts an attack with the files of a node, with one action in each interval until some time.
@@ -342,24 +343,34 @@ impl RogueNode {
     fn write_lies(&mut self, now: Instant, stream: StreamId) {
         let Some(author) = self.any_member().map(|member| member.name.id()) else { return };
         let Some(link) = self.links.get_mut(&stream).filter(|link| link.is_ready()) else { return };
-        let topic = self.node.member_by_id(link.peer()).and_then(|peer| peer.register(talk::TOPICS));
-        let topics: Vec<[u8; 8]> = topic.map_or_else(Vec::new, |topics| topics.as_chunks().0.to_vec());
-        let topic = self.rng.pick(topics.get(1..).unwrap_or_default()).copied().unwrap_or_default();
-        let (lie, call) = (lie(now), self.rng.below(128).to_be_bytes()[7]);
-        let tell = [&[talk::TELL], &topic[..], &[0, 0, 0], &lie].concat();
-        // A second to answer.
-        let ask = [&[talk::ASK, call], &topic[..], &[0xe8, 0x07, 0, 0], &lie].concat();
+        let topic = self.rng.pick(&TOPICS).map_or(0, |topic| topic.raw()).to_be_bytes();
+        let call = self.rng.below(128).to_be_bytes()[7];
+        let lie = [&talk::SUBJECT[..], &lie(now)].concat();
+        // For all members, and no batch.
+        let tell = [&[talk::TELL], &topic[..], &[1, 0], &lie].concat();
+        // A second to answer, and no options.
+        let ask = [&[talk::ASK, call], &topic[..], &[0xe8, 0x07], &[0; 6], &lie].concat();
         let forward = |message: &[u8]| [&[talk::FORWARD], &author.as_bytes()[..], &[1, 0], message].concat();
-        let broadcast =
-            [&[talk::BROADCAST], &author.as_bytes()[..], &[call, 1, 0, 1, 0], &topic[..], &[1, 0], &lie]
-                .concat();
-        let payloads = [forward(&tell), forward(&ask), broadcast, tell, ask];
+        let broadcast = |epoch| {
+            [&[talk::BROADCAST], &author.as_bytes()[..], &[epoch, 1, 0, 1, 0], &topic[..], &[1], &lie]
+                .concat()
+        };
+        // No correct member forwards the last two.
+        let (forwarded_tell, forwarded_ask) = (forward(&tell), forward(&ask));
+        let payloads =
+            [tell, ask, broadcast(call), forward(&broadcast(call ^ 1)), forwarded_tell, forwarded_ask];
         let mut bytes = Vec::new();
         // Each link has a later session than the one before it. On an open one, the greeting is skipped, and the packet a duplicate.
         let own = SessionEnd { run: 1, counter: now.as_nanos().max(1) };
         let Some(mut frame) = self.node.link_frame(link, &mut bytes) else { return };
         let _fits = frame.push_link(LinkMessage::Open(LinkOpen::new(swim_talk::internal::VERSION, 0)))
-            && frame.push_link(LinkMessage::Greeting(Greeting { own, known: None, is_tunnel: false }))
+            && frame.push_link(LinkMessage::Greeting(Greeting {
+                own,
+                known: None,
+                forgotten: None,
+                uptime: 0,
+                is_tunnel: false,
+            }))
             && frame.push_link(LinkMessage::Ack { next: 0 });
         frame.seal();
         let Some(mut frame) = self.node.link_frame(link, &mut bytes) else { return };

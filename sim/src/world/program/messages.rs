@@ -7,8 +7,9 @@ use swim_talk::internal::SubscribeInternals as _;
 use swim_talk::{Bytes, Delivery, Dest, InboxId, Message, SendError, SubscribeOptions, WhenFull};
 
 use super::lifetime::EarlyMessage;
-use super::{ANY, EVENTS, PUBLISHED, Program, TOLD, TOPICS, UNCOUNTED, body, origin};
-use crate::laws::messages::{MemberRun, Note, Rules};
+use super::{ANY, EVENTS, Program, TOLD, TOPICS, body, origin};
+use crate::laws::messages::{LONG_PAUSE, MemberRun, Note, Rules};
+use crate::laws::theft::time_of_lie;
 
 /// Minimum interval between two messages.
 const INTERVAL_MIN: Duration = Duration::from_micros(20);
@@ -119,7 +120,6 @@ impl Program {
                 let topic = match to {
                     To::All => 0,
                     To::Any => ANY,
-                    To::AllBut(_) if self.members.len() > self.max_direct => UNCOUNTED,
                     To::One(_) | To::AllBut(_) => TOLD,
                 };
                 let _unsent = self.send_to(now, to, topic, body, receivers);
@@ -169,11 +169,14 @@ impl Program {
             self.hold(EarlyMessage { topic, number, to, known: receivers });
             return Ok(());
         }
-        let is_certain = to != To::Any && topic != UNCOUNTED && reached == receivers.len();
+        let is_certain = to != To::Any;
         // Behind others that wait for the join, it may go to a member that is not known yet.
         let is_for_all = to == To::All || to == To::Any && self.talk.is_joining();
         if bytes > LARGE {
             self.note(Note::Large { bytes });
+        }
+        if is_certain && reached < receivers.len() {
+            self.note(Note::Skips { number });
         }
         self.note(Note::Sent { topic, number, to: receivers, is_certain, is_for_all });
         Ok(())
@@ -193,7 +196,7 @@ impl Program {
             To::AllBut(_) => {
                 let mut receivers = self.receivers(now, topic, &|_| true);
                 receivers.retain(|receiver| known.iter().any(|selected| selected.member == receiver.member));
-                (receivers, topic != UNCOUNTED)
+                (receivers, true)
             }
             To::All | To::Any => (self.receivers(now, topic, &|_| true), true),
         };
@@ -264,8 +267,8 @@ pub(super) struct Inboxes {
 
 struct OpenInbox {
     inbox: InboxId,
-    /// The inbox was empty. It is read again when it becomes ready.
-    is_awaited: bool,
+    /// Time of the last read, or at which it has become ready since. `None` if it was empty: it is read again when it becomes ready.
+    unread_since: Option<Instant>,
 }
 
 /// Reading one message or change at each interval, until some time.
@@ -277,25 +280,32 @@ pub(super) struct Pace {
 }
 
 impl Inboxes {
-    pub(super) fn new(reader: Reader, published: InboxId, others: InboxId, jobs: InboxId) -> Self {
+    pub(super) fn new(
+        now: Instant,
+        reader: Reader,
+        published: InboxId,
+        others: InboxId,
+        jobs: InboxId,
+    ) -> Self {
         let rules = match reader {
+            Reader::Default | Reader::IsSmall => Rules::WaitsWhileRead,
             Reader::Waits => Rules::Waits,
             Reader::Coalesces => Rules::Coalesces,
-            Reader::DropsOldest | Reader::DropsNewest | Reader::IsSmall => Rules::Drops,
+            Reader::DropsOldest | Reader::DropsNewest | Reader::KeepsTen => Rules::Drops,
         };
-        let all = [published, others, jobs].map(|inbox| OpenInbox { inbox, is_awaited: false });
+        let all = [published, others, jobs].map(|inbox| OpenInbox { inbox, unread_since: Some(now) });
         Self { all, rules, pace: None }
     }
 
-    pub(super) fn wake(&mut self, number: u64) {
+    pub(super) fn wake(&mut self, now: Instant, number: u64) {
         for open in self.all.iter_mut().filter(|open| open.inbox.number() == number) {
-            open.is_awaited = false;
+            open.unread_since.get_or_insert(now);
         }
     }
 
     /// Returns when to read the next message, if one waits for the end of an interval.
     pub(super) fn next(&self) -> Option<Instant> {
-        let is_readable = self.all[..JOBS_INBOX].iter().any(|open| !open.is_awaited);
+        let is_readable = self.all[..JOBS_INBOX].iter().any(|open| open.unread_since.is_some());
         self.pace.filter(|_| is_readable).map(|pace| pace.next.min(pace.until))
     }
 
@@ -306,8 +316,12 @@ impl Inboxes {
 
 /// Reading.
 impl Program {
+    /// Returns the rules of its inbox for published messages.
+    pub(crate) fn rules(&self) -> Rules {
+        self.inboxes.rules
+    }
+
     pub(super) fn read_slowly(&mut self, now: Instant, every: Duration, time: Duration) {
-        self.note(Note::Pauses { until: now + every.min(time) });
         self.note(Note::ReadsSlowly { until: now + time });
         self.inboxes.pace = Some(Pace { every, next: now + every, until: now + time });
     }
@@ -316,17 +330,19 @@ impl Program {
     pub(super) fn read(&mut self, now: Instant) -> bool {
         let mut progress = false;
         for index in 0..self.inboxes.all.len() {
-            while !self.inboxes.all[index].is_awaited {
+            while let Some(since) = self.inboxes.all[index].unread_since {
                 if index != JOBS_INBOX {
                     self.inboxes.pace.take_if(|pace| pace.until <= now);
                     if self.inboxes.pace.is_some_and(|pace| pace.next > now) {
                         break;
                     }
                 }
-                let Some(delivery) = self.talk.next_delivery(now, self.inboxes.all[index].inbox) else {
-                    self.inboxes.all[index].is_awaited = true;
-                    break;
-                };
+                if index != JOBS_INBOX && now.since(since) >= LONG_PAUSE {
+                    self.note(Note::Resumes { topic: if index == 0 { 0 } else { TOLD } });
+                }
+                let delivery = self.talk.next_delivery(now, self.inboxes.all[index].inbox);
+                self.inboxes.all[index].unread_since = delivery.is_some().then_some(now);
+                let Some(delivery) = delivery else { break };
                 progress = true;
                 if let Some(pace) = self.inboxes.pace.as_mut().filter(|_| index != JOBS_INBOX) {
                     pace.next = now + pace.every;
@@ -347,7 +363,7 @@ impl Program {
                 self.received.0 += 1;
                 self.received.1.push(message);
             }
-            Delivery::Lost(swim_talk::Loss::Missed { from, topic, count }) => {
+            Delivery::Lost(swim_talk::Loss::Missed { from, topic, count, .. }) => {
                 let Some(&from) = self.members.get(&from) else { return };
                 self.note(match topic_number(topic) {
                     EVENTS => Note::MissedEvents { from, count },
@@ -360,13 +376,15 @@ impl Program {
 
     fn note_message(&mut self, message: &Message) {
         let Some(&member) = self.members.get(&message.from()) else { return };
+        // The laws of identities judge it. Members may fetch a forged broadcast from each other long after the ban.
+        if time_of_lie(message.body()).is_some() {
+            return;
+        }
         let (by, number) = origin(message.body());
         let (from, topic) = (MemberRun { member, ..by }, topic_number(message.topic()));
-        let rules = if topic < PUBLISHED { self.inboxes.rules } else { Rules::Drops };
         match topic {
-            UNCOUNTED => {}
             EVENTS => self.note(Note::Heard { from, number }),
-            topic => self.note(Note::Read { from, topic, number, rules }),
+            topic => self.note(Note::Read { from, topic, number }),
         }
     }
 }
@@ -380,7 +398,9 @@ named_enum! {
     /// Rules of an inbox.
     #[derive(Clone, Copy, Debug, PartialEq, Eq)]
     pub(crate) enum Reader {
-        /// A full inbox drops its oldest message, as by default.
+        /// Senders wait while the inbox is full, unless it is not read for 10 s.
+        Default = "default",
+        /// A full inbox drops its oldest message.
         DropsOldest = "drops-oldest",
         /// A full inbox drops the new message.
         DropsNewest = "drops-newest",
@@ -388,8 +408,10 @@ named_enum! {
         Waits = "waits",
         /// Only the newest message of each sender is kept.
         Coalesces = "coalesces",
-        /// The inbox holds ten messages.
+        /// The inbox is full with ten messages, and has the default policy.
         IsSmall = "small",
+        /// The inbox keeps the latest ten messages.
+        KeepsTen = "keeps-ten",
     }
 }
 
@@ -397,11 +419,13 @@ impl Reader {
     pub(super) fn inbox(self) -> SubscribeOptions {
         let inbox = SubscribeOptions::new().messages_only();
         match self {
-            Self::DropsOldest => inbox,
+            Self::Default => inbox,
+            Self::DropsOldest => inbox.when_full(WhenFull::DropOldest),
             Self::DropsNewest => inbox.when_full(WhenFull::DropNewest),
             Self::Waits => inbox.when_full(WhenFull::Wait),
             Self::Coalesces => inbox.coalesce(),
             Self::IsSmall => inbox.max_messages(10),
+            Self::KeepsTen => inbox.max_messages(10).when_full(WhenFull::DropOldest),
         }
     }
 }

@@ -13,8 +13,8 @@
 //! A process has ended if it has exited or restarted, or stays silent while the caller reaches others. While the caller reaches
 //! nobody, silence proves nothing, so the call waits.
 //!
-//! A process counts once, except behind a forwarder, which does not say which process it had reached. A member that leaves does not
-//! count, and neither does the silence of a member that was already suspect when it got the request.
+//! A process counts once. A member that leaves does not count, and neither does the silence of a member that was already suspect when
+//! it got the request.
 
 use alloc::collections::BTreeMap;
 use alloc::format;
@@ -49,10 +49,8 @@ pub(in crate::calls) struct CrashLimit {
 }
 
 impl CrashLimit {
-    pub(in crate::calls) fn on_request(&mut self, cx: &Context, to: &[MemberId]) {
-        for &id in to {
-            self.asked.extend(cx.node.member_by_id(id).map(|member| (id, (member.epoch(), member.state()))));
-        }
+    pub(in crate::calls) fn on_request(&mut self, cx: &Context, id: MemberId) {
+        self.asked.extend(cx.node.member_by_id(id).map(|member| (id, (member.epoch(), member.state()))));
     }
 
     fn on_lost(&mut self, cx: &Context, member: MemberId, at: Break) {
@@ -67,10 +65,6 @@ impl CrashLimit {
                 epoch = epoch.max(linked);
                 self.losses.retain(|loss| (loss.member, loss.epoch) != (member, epoch));
             }
-            // The forwarder may have declared it dead first.
-            Break::BehindForwarder if was_silent_before && known.state() != State::Alive => return,
-            // The forwarder does not say which process it had reached, so each report counts.
-            Break::BehindForwarder => {}
         }
         if self.losses.len() < LOSSES_MAX {
             self.losses.push(Loss { member, name: known.name().to_string(), epoch });
@@ -85,7 +79,6 @@ pub(in crate::calls) enum Break {
     ToCallee(Option<Epoch>),
     /// The callee runs, and has given the caller up.
     ByCallee,
-    BehindForwarder,
 }
 
 /// A process at which the request was lost.

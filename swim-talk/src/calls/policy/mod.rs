@@ -108,13 +108,11 @@ impl Policies {
         let Some(topic) = self.topics.get_mut(&call.topic.raw()) else { return };
         match (&call.to, &call.state) {
             (Callee::Any(_), State::AllBusy(_)) => topic.shedding.on_unsent(cx.now),
-            (Callee::Any(_), State::Sent(request, to)) => {
+            (Callee::Any(_), State::Sent(request)) => {
                 if topic.shedding.on_timeout(cx.now, call, *request) {
                     return;
                 }
-                for &member in to {
-                    self.on_failure(cx, id, call, *request, member, &CallErrorKind::TimedOut.into());
-                }
+                self.on_failure(cx, id, call, *request, request.peer, &CallErrorKind::TimedOut.into());
             }
             _ => {}
         }

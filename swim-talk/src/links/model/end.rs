@@ -11,11 +11,10 @@ use swim_core::internal::BrokenLink;
 use swim_core::{Addr, ClusterId, Epoch, Instant, Keyring, MemberId, State, StreamId};
 
 use crate::config::TalkConfig;
-use crate::header::Payload;
 use crate::links::in_flight::Ticket;
 use crate::links::transport::{Listed, Transport, Wire};
 use crate::links::{LinkContext, Links};
-use crate::message::Run;
+use crate::payload::Payload;
 use crate::stats::TalkStats;
 
 /// Maximum length of a frame, in bytes: a long message of the model takes two.
@@ -81,7 +80,10 @@ impl End {
         let mut node = ModelNode { view: self.view, keyring: Keyring::plain() };
         let mut stats = TalkStats::default();
         let result = call(&mut self.links, LinkContext { node: &mut node, config, stats: &mut stats, now });
-        assert_eq!(stats.links_malformed, 0, "whole messages: a correct peer has sent a malformed frame");
+        assert_eq!(
+            stats.links_malformed, 0,
+            "broken law: whole messages: a correct peer has sent a malformed frame"
+        );
         self.view = node.view;
         result
     }
@@ -172,6 +174,11 @@ impl Transport for ModelNode {
         512
     }
 
+    fn uptime(&self, _: Instant) -> Duration {
+        // Each restart has a later epoch.
+        Duration::MAX
+    }
+
     fn round_trip(&self, _: MemberId) -> Option<Duration> {
         None
     }
@@ -231,12 +238,15 @@ impl Links<ModelNode> {
     /// Returns the fields that make up a state of the model.
     fn state(&self) -> impl Hash {
         // The pattern names each field, so that a new one is not left out. Received messages and events are taken after
-        // each step, and buffers only hold memory.
+        // each step, and buffers only hold memory. The world has the pause, and there are no registers.
         let Self {
             links,
             lanes,
             peers,
             tunnels: _,
+            pauses: _,
+            line,
+            topics: _,
             writable,
             commands,
             deadlines,
@@ -247,7 +257,7 @@ impl Links<ModelNode> {
             lost: _,
             is_flushing: _,
         } = self;
-        (links, lanes, peers, writable, commands, deadlines, addr)
+        (links, lanes, peers, line, writable, commands, deadlines, addr)
     }
 }
 
@@ -257,6 +267,8 @@ impl Clone for Links<ModelNode> {
             links: self.links.clone(),
             lanes: self.lanes.clone(),
             peers: self.peers.clone(),
+            pauses: self.pauses.clone(),
+            line: self.line.clone(),
             writable: self.writable.clone(),
             commands: self.commands.clone(),
             deadlines: self.deadlines.clone(),
@@ -282,12 +294,4 @@ impl Hash for Payload {
 // No step of a link depends on it.
 impl Hash for Ticket {
     fn hash<H: Hasher>(&self, _: &mut H) {}
-}
-
-impl Hash for Run {
-    fn hash<H: Hasher>(&self, state: &mut H) {
-        for message in self.iter() {
-            message.hash(state);
-        }
-    }
 }

@@ -1,11 +1,12 @@
 //! Model checking of the two ends of a lane: all orders of messages, deliveries, timeouts and faults, within bounds.
 //!
 //! Every step runs the real [`Links`](super::Links), with real frames and timers (`end`). `world` stands in for TCP and
-//! the node's handshake, and checks the rules of [`super`] and of the session. It also checks that messages arrive whole.
+//! the node's handshake, and checks the rules of [`super`] and of the session. It also checks that messages arrive whole,
+//! and that a sender learns of the end of a pause.
 //! The search skips states that it has seen, also at another time.
 //!
 //! Limits of the model: time passes only from one deadline to the next; a frame arrives in one piece; no response is
-//! awaited; a member is never suspected; there is no relay.
+//! awaited; a member is never suspected; there is no relay; a paused sender does not try again, so it never probes.
 //!
 //! `TEST_DEPTH=weekly` adds a fault to each scenario.
 
@@ -35,6 +36,8 @@ struct Scenario {
     messages: [usize; 2],
     /// Whether the first message of side 0 takes two frames.
     has_long_message: bool,
+    /// Whether side 1 can pause side 0 once, after a message has arrived.
+    has_pause: bool,
     faults: &'static [Fault],
     max_faults: u8,
     /// Whether further inputs can come before an end is polled for its output.
@@ -130,8 +133,14 @@ fn check(mut scenario: Scenario) {
     assert!(states > 100 && checker.rests > 1, "the search hardly began");
 }
 
-const ONE_FAULT: Scenario =
-    Scenario { messages: [1, 1], has_long_message: false, faults: &[], max_faults: 1, has_late_polls: false };
+const ONE_FAULT: Scenario = Scenario {
+    messages: [1, 1],
+    has_long_message: false,
+    has_pause: false,
+    faults: &[],
+    max_faults: 1,
+    has_late_polls: false,
+};
 const ALL: &[Fault] = &[
     Fault::Stall,
     Fault::Partition,
@@ -155,6 +164,11 @@ fn the_rules_hold_if_a_connection_stalls() {
 #[test]
 fn the_rules_hold_if_a_link_is_reset_or_refused() {
     check(Scenario { faults: &[Fault::Reset, Fault::Refusal], ..ONE_FAULT });
+}
+
+#[test]
+fn the_rules_hold_if_a_link_is_reset_around_a_pause() {
+    check(Scenario { messages: [2, 0], has_pause: true, faults: &[Fault::Reset], ..ONE_FAULT });
 }
 
 #[test]

@@ -1,25 +1,32 @@
-//! A state of the model, its steps, and the rules. A broken rule panics with its name.
+//! A state of the model, its steps, and the rules. A broken rule panics with `broken law: ` and its name.
 
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::rc::Rc;
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use swim_codec::{LinkMessage, LinkMessages};
+use swim_codec::{Greeting, LinkMessage, LinkMessages};
 use swim_core::{Instant, State, StreamId, StreamInput, Transmit};
 
 use super::end::{CHALLENGE, End, FRAME, ModelWire, body_of, epoch, member};
 use super::{Fault, ORIGIN, Scenario};
 use crate::config::TalkConfig;
-use crate::header::{Header, Payload};
-use crate::links::{Lane, LinkEvent};
+use crate::header::{Header, Intent};
+use crate::links::{Lane, LinkEvent, Room};
+use crate::payload::Payload;
+use crate::subject::Subject;
+use crate::subscriptions::Stream;
+use crate::topic::TopicId;
 
+const TOPIC: TopicId = TopicId::from_raw(1);
 /// Length of a message that is sent in two chunks, in bytes.
 const LONG: usize = 4_200;
 /// Length above which a frame fills the socket's buffer, so that its write completes only when it arrives.
 const BUFFER: usize = 1_000;
 /// Time after which a partition ends: later than each timeout of a link.
 const PARTITION_MAX: Duration = Duration::from_secs(15);
+/// Time after which a pause ends: later than an idle link is closed.
+const PAUSE_MAX: Duration = Duration::from_secs(70);
 
 #[derive(Clone, Hash)]
 pub(super) struct World {
@@ -31,8 +38,17 @@ pub(super) struct World {
     faults: u8,
     /// Time since which new connections are stalled, too.
     partition: Option<Instant>,
+    pause: Pause,
     /// Cleared when a process ends, or has considered its peer dead for ten minutes.
     is_lossless: bool,
+}
+
+/// The pause of side 0 by side 1.
+#[derive(Clone, Copy, PartialEq, Hash)]
+enum Pause {
+    Possible,
+    Since(Instant),
+    Over,
 }
 
 #[derive(Clone, Hash)]
@@ -93,8 +109,10 @@ pub(super) enum Step {
     },
     Poll(usize),
     Timeout(usize),
+    LiftPause,
     // Steps that may never occur.
     Send(usize),
+    Pause,
     /// A reset discards the data before it.
     Discard {
         id: u64,
@@ -144,6 +162,7 @@ impl World {
             messages: Vec::new(),
             faults: scenario.max_faults,
             partition: None,
+            pause: if scenario.has_pause { Pause::Possible } else { Pause::Over },
             is_lossless: true,
         }
     }
@@ -173,7 +192,17 @@ impl World {
                 steps.push(Step::Timeout(side));
             }
         }
-        steps
+        match self.pause {
+            Pause::Since(since) if steps.is_empty() || self.now.since(since) >= PAUSE_MAX => {
+                alloc::vec![Step::LiftPause]
+            }
+            _ => steps,
+        }
+    }
+
+    fn has_arrived_on_open_link(&self) -> bool {
+        self.messages.iter().any(|message| message.has_arrived)
+            && self.ends[1].links.has_link(member(0), Lane::Bulk)
     }
 
     /// Returns the steps that may occur now, or never.
@@ -203,6 +232,12 @@ impl World {
                     steps.push(Step::Move(side));
                 }
             }
+        }
+        match self.pause {
+            // An inbox becomes full when a message arrives, so its link is open.
+            Pause::Possible if self.has_arrived_on_open_link() => steps.push(Step::Pause),
+            Pause::Since(_) => steps.push(Step::LiftPause),
+            _ => {}
         }
         if self.partition.is_some() {
             steps.push(Step::Heal);
@@ -254,6 +289,14 @@ impl World {
                 self.end(side).with(now, &config, |links, mut cx| links.handle_timeout(&mut cx, |_| false));
             }
             Step::Send(side) => self.send(scenario, side),
+            Step::Pause => {
+                self.pause = Pause::Since(now);
+                self.end(1).links.pause(member(0), [TOPIC.raw()].into_iter());
+            }
+            Step::LiftPause => {
+                self.pause = Pause::Over;
+                self.end(1).links.pause(member(0), [].into_iter());
+            }
             Step::Discard { id, to } => {
                 self.connection(id).packets[to] = [Packet::Reset].into();
                 self.deliver(&config, id, to);
@@ -300,7 +343,10 @@ impl World {
                 }
             }
         }
-        assert!(self.now.since(ORIGIN) < Duration::from_secs(7_200), "nothing at rest: timers run for hours");
+        assert!(
+            self.now.since(ORIGIN) < Duration::from_secs(7_200),
+            "broken law: nothing at rest: timers run for hours"
+        );
     }
 
     fn inject(&mut self, fault: Step) {
@@ -356,12 +402,16 @@ impl World {
         let is_first = self.messages.iter().all(|message| message.from != side);
         let len = if scenario.has_long_message && is_first && side == 0 { LONG } else { 1 };
         let payload =
-            Payload::new(Header::Read { topic: 0, number: number.into() }, alloc::vec![number; len].into());
-        let now = self.now;
-        let queued = self.end(side).with(now, &TalkConfig::default(), |links, cx| {
-            links.push(cx, member(1 - side), Lane::Bulk, payload)
+            Payload::message(Subject::new(&TOPIC, ""), Intent::Tell, alloc::vec![number; len].into());
+        let (now, to) = (self.now, member(1 - side));
+        let is_refused = self.end(side).with(now, &TalkConfig::default(), |links, cx| {
+            let is_refused = links.room(now, to, Stream::UNLISTED, Some(&TOPIC), len) != Room::Free;
+            if !is_refused {
+                links.push_to_stream(cx, to, Stream::UNLISTED, payload);
+            }
+            is_refused
         });
-        self.messages.push(Message { from: side, is_refused: queued.is_err(), ..Message::default() });
+        self.messages.push(Message { from: side, is_refused, ..Message::default() });
     }
 
     /// Delivers the next packet of a connection, as TCP and the node's handshake do.
@@ -481,9 +531,18 @@ impl World {
     fn write(&mut self, id: u64, side: usize, body: &[u8]) {
         let socket = self.connections[&id].sockets[side];
         assert!(socket.state == SocketState::Link && !socket.has_sent_fin, "a closed stream is written");
-        let has_packet =
-            LinkMessages::new(body).any(|message| matches!(message, Ok(LinkMessage::Packet { .. })));
-        assert!(socket.is_confirmed || !has_packet, "a packet is written on {id} before the peer's greeting");
+        let has = |matches: fn(LinkMessage<'_>) -> bool| LinkMessages::new(body).flatten().any(matches);
+        let is_first_flight = has(|it| matches!(it, LinkMessage::Greeting(Greeting { known: None, .. })))
+            && has(|it| matches!(it, LinkMessage::Packet { number: 0, .. }));
+        assert!(
+            socket.is_confirmed || is_first_flight || !has(|it| matches!(it, LinkMessage::Packet { .. })),
+            "broken law: only a first flight precedes the peer's greeting: a packet is written on {id}"
+        );
+        let pauses = has(|it| matches!(it, LinkMessage::FlowControl(flow) if !flow.paused.is_empty()));
+        assert!(
+            !pauses || matches!(self.pause, Pause::Since(_)),
+            "broken law: a pause ends: {side} repeats it after its end"
+        );
         let body: Rc<[u8]> = body.into();
         let is_blocking = body.len() > BUFFER;
         self.connection(id).packets[1 - side].push_back(Packet::Frame(body));
@@ -512,7 +571,7 @@ impl World {
                 view.peer_state != State::Dead || self.now.since(view.peer_since).as_secs() < 600;
             assert!(
                 !self.is_lossless,
-                "only a session's end loses: that of {side} has ended without a reason"
+                "broken law: only a session's end loses: that of {side} has ended without a reason"
             );
             for number in 0..self.messages.len() {
                 let is_lost = self.messages[number].from == side && !self.is_in_flight(number);
@@ -521,18 +580,21 @@ impl World {
         }
         while !self.ends[side].links.received.is_empty() {
             let received = self.end(side).links.received.pop_front().expect("a message");
-            let Header::Read { number, .. } = received.header else {
-                panic!("whole messages: {:?}", received.header)
+            let (Header::Tell { .. }, Some(&number)) = (received.header, received.body.first()) else {
+                panic!("broken law: whole messages: {:?}", received.header)
             };
-            let number = usize::try_from(number).expect("a few messages");
+            let number = usize::from(number);
             let is_whole =
                 [1, LONG].contains(&received.body.len()) && received.body.last() == received.body.first();
-            assert!(is_whole, "whole messages: {number} has {} bytes", received.body.len());
+            assert!(is_whole, "broken law: whole messages: {number} has {} bytes", received.body.len());
             let message = self.messages[number];
-            assert!(!message.has_arrived && !message.is_refused, "at most once: {number} is {message:?}");
+            assert!(
+                !message.has_arrived && !message.is_refused,
+                "broken law: at most once: {number} is {message:?}"
+            );
             let mut later = self.messages[number + 1..].iter().filter(|later| later.from == message.from);
             let is_overtaken = later.any(|later| later.has_arrived);
-            assert!(!is_overtaken, "in order: message {number} was overtaken");
+            assert!(!is_overtaken, "broken law: in order: message {number} was overtaken");
             self.messages[number].has_arrived = true;
         }
     }
@@ -549,7 +611,7 @@ impl World {
             let is_settled = message.has_arrived || message.is_refused || message.is_reported;
             assert!(
                 is_settled || self.is_in_flight(number),
-                "arrived means confirmed: message {number} has vanished"
+                "broken law: arrived means confirmed: message {number} has vanished"
             );
         }
     }
@@ -558,17 +620,18 @@ impl World {
     pub(super) fn check_rest(&self) {
         for (number, message) in self.messages.iter().enumerate() {
             let is_settled = message.has_arrived || message.is_refused || message.is_reported;
-            assert!(is_settled, "whoever has packets, dials: message {number} is {message:?}");
+            assert!(is_settled, "broken law: whoever has packets, dials: message {number} is {message:?}");
         }
         for (side, end) in self.ends.iter().enumerate() {
             let links = &end.links;
+            assert!(links.pausing_members().next().is_none(), "broken law: a pause ends: {side} still waits");
             let streams: Vec<_> = links.links.keys().collect();
-            assert!(streams.is_empty(), "nothing at rest: {side} has {streams:?}");
-            assert!(links.lanes.iter().next().is_none(), "nothing at rest: {side} has a lane");
+            assert!(streams.is_empty(), "broken law: nothing at rest: {side} has {streams:?}");
+            assert!(links.lanes.iter().next().is_none(), "broken law: nothing at rest: {side} has a lane");
             assert_eq!(
                 (links.lanes.queued.total(), links.peers.unacked),
                 (0, 0),
-                "nothing at rest: {side} counts bytes"
+                "broken law: nothing at rest: {side} counts bytes"
             );
         }
     }

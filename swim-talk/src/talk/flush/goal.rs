@@ -1,5 +1,6 @@
 //! What a flush or a leave waits for, and how much of it has arrived.
 
+use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 use core::time::Duration;
 
@@ -20,12 +21,14 @@ pub(in crate::talk) struct Goal {
     pub(in crate::talk) write: Option<u64>,
     /// Time up to which writes to state channels count.
     pub(in crate::talk) channels: Option<Instant>,
+    /// Version of this member's topics, unless all members are known to have it.
+    pub(in crate::talk) topics: Option<u64>,
 }
 
 impl Goal {
     /// It has no state channels, because the node waits for them itself.
     pub(in crate::talk) fn of_leave(write: Option<u64>) -> Self {
-        Self { ticket: None, write, channels: None }
+        Self { write, ..Self::default() }
     }
 }
 
@@ -46,7 +49,7 @@ impl Talk {
         if goal.ticket.is_none() && !self.has_unqueued() {
             goal.ticket = Some(self.cx.links.lanes.last_ticket);
         }
-        let awaits_join = goal.write.is_some() && self.cx.is_joining();
+        let awaits_join = (goal.write.is_some() || goal.topics.is_some()) && self.cx.is_joining();
         if goal.ticket.is_none() || awaits_join || self.awaited(*goal).next().is_some() {
             Arrival::Pending
         } else if matches!(self.cx.join, JoinStatus::Failed(_)) || self.cx.node.has_lost_peers() {
@@ -80,9 +83,19 @@ impl Talk {
     /// Returns the members that a goal waits for, some of them more than once.
     pub(in crate::talk) fn awaited(&self, goal: Goal) -> impl Iterator<Item = MemberId> {
         let lacking = self.store.iter().zip(goal.write).flat_map(|(store, number)| store.lacking(number));
-        let members = self.cx.links.awaited(goal.ticket.unwrap_or(Ticket::MAX)).chain(lacking);
+        let members = self
+            .cx
+            .links
+            .awaited(goal.ticket.unwrap_or(Ticket::MAX))
+            .chain(lacking)
+            .chain(self.lacking_topics(goal));
         // Not those that only begin to leave: they may wait for a response.
-        members.filter(|&member| self.cx.node.member_by_id(member).is_none_or(|it| it.state() != State::Left))
+        let has_left = |member| self.cx.node.member_by_id(member).is_some_and(|it| it.state() == State::Left);
+        members.filter(move |&member| !(has_left(member) && is_excused(&self.cx, member)))
+    }
+
+    fn lacking_topics(&self, goal: Goal) -> impl Iterator<Item = MemberId> {
+        goal.topics.into_iter().flat_map(|version| self.flushes.topics.lacking(&self.cx, version))
     }
 
     /// Returns the error of a flush. That of the last member answers only for what a member could still have received.
@@ -118,17 +131,18 @@ impl Talk {
         }
         let lacking: Vec<MemberId> =
             self.store.iter().zip(goal.write).flat_map(|(store, number)| store.lacking(number)).collect();
-        for &member in &lacking {
+        let unaware: BTreeSet<MemberId> = self.lacking_topics(goal).collect();
+        for &member in lacking.iter().chain(&unaware) {
             counts.entry(member).or_default();
         }
         let mut members = Vec::new();
         for (member, messages) in counts {
-            let lacks_store = lacking.contains(&member);
-            if (messages > 0 || lacks_store) && !is_excused(&self.cx, member) {
+            let (lacks_store, lacks_topics) = (lacking.contains(&member), unaware.contains(&member));
+            if (messages > 0 || lacks_store || lacks_topics) && !is_excused(&self.cx, member) {
                 let known = self.cx.node.member_by_id(member);
                 let has_failed = known.as_ref().is_some_and(|known| known.state() == State::Dead);
                 let name = known.map(|known| known.name().clone());
-                members.push(Unconfirmed { member, name, messages, lacks_store, has_failed });
+                members.push(Unconfirmed { member, name, messages, lacks_store, lacks_topics, has_failed });
             }
         }
         let join = self.join_problem();

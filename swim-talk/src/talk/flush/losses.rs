@@ -101,18 +101,13 @@ impl Losses {
 
     /// Takes over the losses that the links have recorded.
     pub(in crate::talk) fn collect(&mut self, cx: &mut Context) {
-        for (member, lost) in mem::take(&mut cx.links.lost) {
+        for ((member, cause), lost) in mem::take(&mut cx.links.lost) {
             // Decided now, because the member may have restarted by the next flush.
             if is_excused(cx, member) {
                 continue;
             }
-            if lost.messages + lost.foreign > 0 {
-                let cause = "it has failed or restarted, or the queue to it was full";
-                cx.discard(Discard::Undelivered, member, lost.messages + lost.foreign, &cause);
-            }
-            // Those of other members must not renew the time of an earlier loss.
-            if lost.messages + lost.transient == 0 {
-                continue;
+            if lost.messages > 0 {
+                cx.discard(Discard::Undelivered(cause), member, lost.messages, &cause);
             }
             let (messages, transient) = match self.by_member.get(&member) {
                 Some(loss) if cx.is_within(RECENT, loss.at) => (loss.messages, loss.transient),
@@ -142,11 +137,6 @@ impl Losses {
         self.by_member.retain(|&member, loss| loss.matters(cx, member) && !is_excused(cx, member));
     }
 
-    /// Returns the members that may not know yet of their losses, even if a flush has reported those.
-    pub(in crate::talk) fn members(&self, cx: &Context) -> impl Iterator<Item = MemberId> {
-        self.by_member.iter().filter(|&(&member, loss)| loss.matters(cx, member)).map(|(&member, _)| member)
-    }
-
     /// Returns the losses that a flush would report now.
     pub(in crate::talk) fn due(&self, cx: &Context) -> Lost {
         self.due_with(cx, self.sent_alone.count)
@@ -172,17 +162,14 @@ impl Losses {
     /// Like [`due`](Self::due), for a flush that reports them. No later one does.
     pub(super) fn take(&mut self, cx: &Context) -> Lost {
         let lost = self.due(cx);
-        let mut by_member = mem::take(self).by_member;
-        by_member.retain(|_, loss| cx.is_within(RECENT, loss.at));
-        for loss in by_member.values_mut() {
-            (loss.messages, loss.transient) = (0, 0);
-        }
-        self.by_member = by_member;
+        *self = Self::default();
         lost
     }
 }
 
-/// Returns whether a member leaves or has left, so that it expects nothing.
+/// Returns whether a member leaves or has left, so that it expects nothing. Its next process may have called already.
 pub(super) fn is_excused(cx: &Context, member: MemberId) -> bool {
-    cx.node.member_by_id(member).is_some_and(|member| is_leaving(&member))
+    cx.node
+        .member_by_id(member)
+        .is_some_and(|it| is_leaving(&it) && cx.latest_epoch_of(member) == Some(it.epoch()))
 }

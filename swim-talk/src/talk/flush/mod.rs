@@ -2,7 +2,9 @@
 //!
 //! | | has arrived when |
 //! |---|---|
-//! | a message, request, response or broadcast | its receiver, or the member that forwards it, has confirmed it |
+//! | a message, request or response | its receiver has confirmed it |
+//! | a broadcast | each receiver, or the member that forwards it there, has confirmed it |
+//! | a subscription or service | each live member has [confirmed](topics) it. A leave does not wait for that |
 //! | a change of the key-values | the live members with a store have it; `max_direct` of them if there are more |
 //! | a write to a state channel | another member has it. For a leave, the node waits for that itself |
 //!
@@ -19,11 +21,12 @@
 //!
 //! For the last member, a later write to the same channel, or to any key of the key-values, replaces the unconfirmed one.
 //!
-//! A forwarder confirms in place of its receivers. A message that a flush has named at its timeout is named again by a later flush if it turns out to be lost.
+//!  A message that a flush has named at its timeout is named again by a later flush if it turns out to be lost.
 
 mod goal;
 mod losses;
 mod stranded;
+mod topics;
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -34,6 +37,7 @@ use swim_core::{Instant, MemberId};
 pub(super) use self::goal::{Arrival, Goal};
 pub(super) use self::losses::{Losses, Lost};
 pub(super) use self::stranded::OwnBroadcasts;
+use self::topics::TopicConfirmations;
 use super::Talk;
 use crate::context::Ready;
 use crate::flush_error::FlushError;
@@ -48,9 +52,10 @@ pub(super) struct Flushes {
     ended: BTreeMap<u64, Result<(), FlushError>>,
     /// Time at which this member became the last one, once a flush has answered for the writes before it.
     reported_until: Option<Instant>,
+    pub(super) topics: TopicConfirmations,
 }
 
-budgets!(Flushes { returns: [open, ended], stays: [reported_until] });
+budgets!(Flushes { returns: [open, ended], stays: [reported_until, topics] });
 
 struct Flush {
     until: Instant,
@@ -85,7 +90,11 @@ impl Flush {
 impl Flushes {
     #[inline]
     pub(super) fn next_deadline(&self) -> Option<Instant> {
-        if self.is_idle() { None } else { self.open.values().map(|flush| flush.until).min() }
+        if self.is_idle() {
+            None
+        } else {
+            self.open.values().map(|flush| flush.until).chain(self.topics.next_deadline()).min()
+        }
     }
 
     pub(super) fn has_result(&self, id: u64) -> bool {
@@ -102,12 +111,19 @@ impl Talk {
     /// Starts to wait until all that this member has sent or written so far has arrived, for at most `timeout`, up to
     /// 1 h. [`poll_flush`](Self::poll_flush) returns the result.
     ///
-    /// A message has arrived when its receiver has confirmed it, whether or not the program there has read it. One to
-    /// more than [`max_direct`](crate::TalkConfig::max_direct) members has arrived when the members that forward it have it.
+    /// A message has arrived when it is in its receiver's inbox, whether or not the program there has read it. A broadcast to more than
+    /// [`max_direct`](crate::TalkConfig::max_direct) members has arrived when the members that forward it have it. A subscription or a
+    /// service has arrived when each live member knows it.
     pub fn flush(&mut self, now: Instant, timeout: Duration) -> FlushId {
         self.begin(now);
         let id = self.cx.next_id();
-        let goal = Goal { ticket: None, write: self.recent_write(), channels: Some(self.cx.now) };
+        let goal = Goal {
+            ticket: None,
+            write: self.recent_write(),
+            channels: Some(self.cx.now),
+            topics: self.flushes.topics.goal(),
+        };
+        self.flushes.topics.restart();
         let flush = Flush { until: self.cx.now + timeout.min(TIMEOUT_MAX), goal, lost: Lost::default() };
         self.flushes.open.insert(id, flush);
         self.cx.links.start_flushing();
@@ -155,6 +171,8 @@ impl Talk {
 
     /// Ends the flushes that have nothing more to wait for, or whose time is over.
     pub(super) fn review_flushes(&mut self) {
+        let topics = self.flushes.open.values().filter_map(|flush| flush.goal.topics).max();
+        self.flushes.topics.request(&mut self.cx, topics);
         let mut has_reported_all = false;
         for id in self.flushes.open.keys().copied().collect::<Vec<_>>() {
             let Some(mut flush) = self.flushes.open.remove(&id) else { continue };
@@ -175,6 +193,11 @@ impl Talk {
             let error = self.report_flush(flush.goal, flush.lost);
             if error.is_none() && self.awaited(Goal::default()).next().is_none() {
                 self.own_broadcasts.on_all_arrived();
+            }
+            if let Some(topics) =
+                flush.goal.topics.filter(|_| error.is_none() && arrival == Arrival::Complete)
+            {
+                self.flushes.topics.on_all_known(topics);
             }
             self.flushes.ended.insert(id, error.map_or(Ok(()), Err));
             self.cx.ready.push(Ready::Flush(id));

@@ -4,12 +4,11 @@
 mod model;
 mod state;
 
-use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::String;
 use core::time::Duration;
 
-use swim_core::{Instant, Machine as _, MemberId, Membership as _};
+use swim_core::{Instant, Machine as _, Membership as _};
 
 use self::state::{Action, Command, Facts, Input, Leave};
 use super::Talk;
@@ -17,9 +16,6 @@ use super::flush::{Arrival, End, Goal, Lost};
 use crate::context::Lifecycle;
 use crate::flush_error::FlushError;
 use crate::links::Ticket;
-
-/// Maximum number of readers that get a farewell.
-const FAREWELLS_TO_MAX: usize = 256;
 
 pub(super) struct Leaving {
     leave: Leave,
@@ -71,7 +67,7 @@ impl Talk {
             self.cx.lifecycle = leave.lifecycle();
             let goal = Goal::of_leave(self.recent_write());
             self.leaving = Some(Leaving { leave, goal, lost: Lost::default() });
-            self.cx.subscriptions.clear(&mut self.cx.node, self.cx.now);
+            self.cx.clear_topics();
             self.calls.on_leave(&mut self.cx);
             self.cx.links.start_flushing();
             if let Some(locks) = &mut self.locks {
@@ -103,12 +99,11 @@ impl Talk {
             arrival,
             is_serving: !self.responder.is_idle() || self.cx.inboxes.count_jobs() > 0,
             has_chores: !self.cx.links.is_idle()
+                || self.publisher.has_gaps(&self.cx)
                 || self.locks.as_ref().is_some_and(|locks| !locks.is_released(self.cx.now))
                 || self.store.as_ref().is_some_and(|store| !store.is_handed_off(&self.cx)),
             is_held: self.cx.is_joining() || self.early.len() > 0,
             last_progress,
-            has_lacking_readers: !self.cx.node.has_left() && self.lacking_readers().next().is_some(),
-            farewell_interval: self.cx.node.config().gossip_interval / 2,
         };
         if let Some(leaving) = &mut self.leaving {
             leaving.goal = goal;
@@ -133,8 +128,10 @@ impl Talk {
                         self.dispatch();
                     }
                 }
-                Action::SendFarewells => self.send_farewells(),
+
                 Action::Announce(time) => {
+                    // Rule "readers are told".
+                    self.publisher.give_up(&mut self.cx);
                     self.responder.report_unfinished(&mut self.cx);
                     if let Some(store) = &mut self.store {
                         store.on_left(&mut self.cx);
@@ -145,24 +142,6 @@ impl Talk {
                 }
                 Action::Hurry(time) => self.cx.node.leave_within(self.cx.now, time),
             }
-        }
-    }
-
-    /// Returns the readers that may lack messages, some of them more than once.
-    fn lacking_readers(&self) -> impl Iterator<Item = MemberId> {
-        self.awaited(Goal::default()).chain(self.losses.members(&self.cx))
-    }
-
-    /// Tells the readers that may lack messages how many there were.
-    fn send_farewells(&mut self) {
-        let readers: BTreeSet<MemberId> = self.lacking_readers().collect();
-        // Any of them may be a forwarder.
-        let mut others = self.publisher.readers_behind_forwarders();
-        others.remove(&self.cx.id);
-        // A datagram has room for only a few topics. Few readers get more, within the same total.
-        let datagrams = FAREWELLS_TO_MAX / readers.union(&others).count().max(1);
-        for &reader in readers.iter().chain(others.difference(&readers)).take(FAREWELLS_TO_MAX) {
-            self.send_farewell(reader, datagrams);
         }
     }
 }
@@ -212,7 +191,7 @@ impl Talk {
         } else {
             self.losses.due(&self.cx)
         };
-        let mut goal = Goal { ticket: None, write: self.recent_write(), channels };
+        let mut goal = Goal { ticket: None, write: self.recent_write(), channels, topics: None };
         if let Some(leaving) = &self.leaving {
             lost.add(&leaving.lost);
             goal.write = goal.write.or(leaving.goal.write);
@@ -221,7 +200,7 @@ impl Talk {
                 for (member, tally) in self.cx.links.count_in_flight(Ticket::MAX) {
                     *lost.by_member.entry(member).or_default() += tally.transient + tally.messages;
                 }
-                goal = Goal { ticket: Some(Ticket::default()), write: None, channels };
+                goal = Goal { ticket: Some(Ticket::default()), write: None, channels, topics: None };
             }
         }
         if self.leaving.is_some() { self.report(goal, lost) } else { self.report_flush(goal, lost) }

@@ -90,7 +90,6 @@ struct World {
     has_asked_again: bool,
     rejections: u8,
     has_lease: bool,
-    farewells: u8,
 }
 
 /// What the commands of the program mean by the manual.
@@ -130,7 +129,6 @@ impl World {
             has_asked_again: false,
             rejections: 0,
             has_lease: true,
-            farewells: 0,
         }
     }
 
@@ -201,14 +199,10 @@ impl World {
             has_chores: self.has_chore,
             is_held: self.message == Message::Held,
             last_progress: self.last_byte,
-            has_lacking_readers: self.message == Message::OnLink,
-            farewell_interval: SECOND / 10,
         };
         actions.extend(self.leave.step(self.now, &Input::Review(facts)));
-        self.farewells += u8::from(actions.contains(&Action::SendFarewells));
         self.has_lease &= !actions.contains(&Action::EndLeases);
         law(self.has_lease == self.has_handler(), "leases last")?;
-        law(self.farewells <= 3, "readers are told")?;
         law(self.leave.review_at().is_none_or(|at| self.now < at), "bounded")?;
 
         let announces = actions.contains(&Action::Announce(self.promise.until.since(self.now)));
@@ -249,7 +243,6 @@ impl World {
     fn check_end(&self, end: End) -> Verdict {
         law(!self.is_busy(), "requests get their time")?;
         law(self.request != Request::Queued, "rejected in time")?;
-        law(self.message != Message::OnLink || self.farewells == 1, "readers are told")?;
         match end {
             End::Arrived => law(self.message == Message::Arrived, "the end `Arrived` is true"),
             End::NoPeer => law(self.message == Message::Stranded, "the end `NoPeer` is true"),

@@ -44,7 +44,7 @@
 //! * **No needless wait.** The leave ends in the step in which nothing is left to wait for.
 //! * **Progress is waited for.** A receiver that sends bytes is not given up before the time is up.
 //! * **Bounded.** No input makes a leave longer.
-//! * **Readers are told.** Those that may lack messages get a few farewells, with the number of the last one.
+//! * **Readers are told.** They get the gaps of the messages that are unconfirmed at the end.
 
 use alloc::vec::Vec;
 use core::time::Duration;
@@ -62,8 +62,6 @@ const STALL_TIME: Duration = Duration::from_secs(4);
 const GRACE: Duration = Duration::from_secs(1);
 /// Time before the end of a leave at which requests that have not started are rejected, so that the errors still arrive.
 const REJECT_AHEAD: Duration = Duration::from_millis(100);
-/// Number of times that readers are sent a farewell. Datagrams share a full link with the messages.
-const FAREWELLS: u8 = 3;
 
 #[cfg_attr(test, derive(Clone, Debug, Hash))]
 pub(super) struct Leave {
@@ -91,7 +89,7 @@ struct Limits {
 enum State {
     Serving(Wait),
     Sending(Wait),
-    Announcing { end: End, next_farewell: Option<Farewell> },
+    Announcing { end: End },
 }
 
 #[derive(Clone, Copy)]
@@ -100,14 +98,6 @@ struct Wait {
     /// Time since which all messages are on links; `None` while some are held.
     linked_since: Option<Instant>,
     review_at: Instant,
-}
-
-#[derive(Clone, Copy)]
-#[cfg_attr(test, derive(Debug, Hash))]
-struct Farewell {
-    at: Instant,
-    /// Number of farewells that are left, with this one.
-    left: u8,
 }
 
 /// How the program has asked for the leave.
@@ -134,15 +124,12 @@ pub(super) struct Facts {
     pub(super) arrival: Arrival,
     /// Whether a request is open, or a message waits for a handler.
     pub(super) is_serving: bool,
-    /// Whether a control message, the release of a lock, or an old change of the key-values is unconfirmed.
+    /// Whether a control message, a gap, the release of a lock, or an old change of the key-values is unconfirmed.
     pub(super) has_chores: bool,
-    /// Whether messages wait for the join, or for a reader since then. They do not wait for a link.
+    /// Whether messages wait for the join, or for room since then. They do not wait for a link.
     pub(super) is_held: bool,
     /// Time of the last byte from a member that the leave waits for. Only read if the leave [needs progress](Leave::needs_progress).
     pub(super) last_progress: Option<Instant>,
-    /// Whether a reader may lack messages.
-    pub(super) has_lacking_readers: bool,
-    pub(super) farewell_interval: Duration,
 }
 
 /// Actions for the caller to perform, in their order.
@@ -152,8 +139,7 @@ pub(super) enum Action {
     Reject,
     /// End the leases of locks, so that the program releases them.
     EndLeases,
-    SendFarewells,
-    /// Let the node leave, with this time for its state channels.
+    /// Give up the unsent messages, and let the node leave, with this time for its state channels.
     Announce(Duration),
     /// Give the node, which is leaving, no more than this time.
     Hurry(Duration),
@@ -211,18 +197,10 @@ impl Leave {
                     Ok(wait) if may_send && matches!(self.state, State::Serving(_)) => State::Serving(wait),
                     Ok(wait) => State::Sending(wait),
                     Err(end) => {
-                        let first = Farewell { at: now, left: FAREWELLS };
-                        let next_farewell = first.send(now, facts, &mut actions);
                         actions.push(Action::Announce(limits.until.since(now)));
-                        State::Announcing { end, next_farewell }
+                        State::Announcing { end }
                     }
                 };
-            }
-            (State::Announcing { end, next_farewell: Some(farewell) }, Input::Review(facts))
-                if farewell.at <= now =>
-            {
-                self.state =
-                    State::Announcing { end, next_farewell: farewell.send(now, facts, &mut actions) };
             }
             (State::Announcing { .. }, Input::Review(_)) => {}
         }
@@ -270,22 +248,6 @@ impl Limits {
     }
 }
 
-impl Farewell {
-    /// Sends this farewell if any reader needs it, and returns the next one.
-    fn send(self, now: Instant, facts: &Facts, actions: &mut Vec<Action>) -> Option<Self> {
-        if !facts.has_lacking_readers {
-            return None;
-        }
-        // Rule "readers are told": it is repeated, because a datagram is not confirmed.
-        actions.push(Action::SendFarewells);
-        if self.left > 1 {
-            Some(Self { at: now + facts.farewell_interval, left: self.left - 1 })
-        } else {
-            None
-        }
-    }
-}
-
 /// Queries.
 impl Leave {
     pub(super) fn lifecycle(&self) -> Lifecycle {
@@ -300,7 +262,7 @@ impl Leave {
     pub(super) fn end(&self) -> Option<End> {
         match self.state {
             State::Serving(_) | State::Sending(_) => None,
-            State::Announcing { end, .. } => Some(end),
+            State::Announcing { end } => Some(end),
         }
     }
 
@@ -312,7 +274,7 @@ impl Leave {
     pub(super) fn review_at(&self) -> Option<Instant> {
         match self.state {
             State::Serving(wait) | State::Sending(wait) => Some(wait.review_at),
-            State::Announcing { next_farewell, .. } => next_farewell.map(|farewell| farewell.at),
+            State::Announcing { .. } => None,
         }
     }
 }

@@ -25,7 +25,7 @@ const ENDS: [End; 10] = [
 ];
 
 /// The only sizes above 0 in an idle member: those of its open inboxes, and the voter's record of itself.
-const OPEN: [&str; 3] = ["inboxes.by_topic", "subscriptions.local", "voter.claimants"];
+const OPEN: [&str; 3] = ["inboxes.by_topic", "subscriptions.own.slots", "voter.claimants"];
 
 /// Time within which links are closed as idle. Requests have a later deadline, so that it hides no leak.
 const REST: Duration = Duration::from_secs(180);

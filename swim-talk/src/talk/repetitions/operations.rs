@@ -7,7 +7,7 @@ use core::time::Duration;
 
 use bytes::Bytes;
 
-use super::world::{ACTOR, End, NEWS, PEER, SERVICE, TICK, World, id, serve, subscribe};
+use super::world::{ACTOR, End, MESSAGES_MAX, NEWS, PEER, SERVICE, TICK, World, id, serve, subscribe};
 use crate::{
     CallErrorKind, CallEvent, CallId, CallOptions, ClaimState, Delivery, Dest, InboxId, RawResponse,
     RequestId, SendError, StoreWrite, TopicId, TraceContext,
@@ -208,7 +208,7 @@ pub(super) fn tells(world: &mut World, end: End) {
     }
 }
 
-/// Publishes until the subscriber's window is full.
+/// Publishes until the queue is full, and then waits until the subscriber has paused the topic.
 pub(super) fn publications(world: &mut World, end: End) {
     let publish =
         |world: &mut World, len| world.with(ACTOR, |talk, now| talk.publish(now, NEWS, "", bytes(len)));
@@ -216,6 +216,9 @@ pub(super) fn publications(world: &mut World, end: End) {
     world.with(ACTOR, |talk, now| talk.wait_for_room(now, NEWS));
     assert!(refusal == Some(SendError::Full) || end != End::Response, "{refusal:?}");
     world.run(10 * TICK);
+    if refusal == Some(SendError::Full) {
+        world.until(|world| world.with(ACTOR, |talk, _| talk.cx.links.pausing_members().next().is_some()));
+    }
     let [has_actor, has_peer] = world.interrupt(end);
     match end {
         End::Error => assert!(publish(world, 17 << 20).is_err()),
@@ -226,7 +229,7 @@ pub(super) fn publications(world: &mut World, end: End) {
                 subscribe(talk, now, NEWS)
             });
         }
-        // The publisher skips the subscriber.
+        // The inbox is not read, so it lifts the pause.
         End::Timeout => world.until(|world| publish(world, PART).is_ok()),
         _ => {}
     }
@@ -331,22 +334,28 @@ pub(super) fn inboxes(world: &mut World, end: End) {
 
 /// A flush of a message and a key-value.
 pub(super) fn flushes(world: &mut World, end: End) {
-    let flush = world.with(ACTOR, |talk, now| {
-        talk.publish(now, NEWS, "", bytes(10)).unwrap();
-        talk.write_store(now, StoreWrite::new().set("key", format!("{now:?}"))).unwrap();
-        if end == End::Error {
-            // The second one does not fit the queue, and is reported as lost.
-            for len in [200_000, 5 << 20] {
-                talk.tell(now, Dest::Nearest(1), NEWS, bytes(len)).unwrap();
-            }
+    let publish = |world: &mut World| world.with(ACTOR, |talk, now| talk.publish(now, NEWS, "", bytes(10)));
+    if end == End::Error {
+        // The inbox fills and is not read, so it drops the next message.
+        for _ in 0..MESSAGES_MAX {
+            publish(world).unwrap();
         }
+        world.run(Duration::from_secs(11));
+    }
+    publish(world).unwrap();
+    let flush = world.with(ACTOR, |talk, now| {
+        talk.write_store(now, StoreWrite::new().set("key", format!("{now:?}"))).unwrap();
         talk.flush(now, if end == End::Timeout { TICK } else { timeout(end) })
     });
     let [has_actor, has_peer] = world.interrupt(end);
     if end == End::Cancellation {
         world.with(ACTOR, |talk, now| talk.cancel_flush(now, flush));
     } else if has_actor {
-        world.until(|world| world.with(ACTOR, |talk, _| talk.poll_flush(flush).is_some()));
+        world.until(|world| {
+            let result = world.with(ACTOR, |talk, _| talk.poll_flush(flush));
+            assert!(end != End::Error || !matches!(result, Some(Ok(()))), "the drop is reported");
+            result.is_some()
+        });
     }
     if has_peer {
         drain(world, world.news);

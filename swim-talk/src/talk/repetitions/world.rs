@@ -13,7 +13,6 @@ use swim_core::{
 use crate::audit::{Audit as _, Sizes};
 use crate::{
     Delivery, InboxId, LockSettings, StoreConfig, StoreWrite, SubscribeOptions, Talk, TalkConfig, TopicId,
-    WhenFull,
 };
 
 /// The member that starts each operation.
@@ -25,6 +24,8 @@ const SEED: usize = 2;
 
 pub(super) const SERVICE: TopicId = TopicId::new("service", "raw");
 pub(super) const NEWS: TopicId = TopicId::new("news", "raw");
+/// Number of messages with which a subscription is full.
+pub(super) const MESSAGES_MAX: usize = 16;
 /// The latency, at which windows grow, and the interval at which the programs run.
 pub(super) const TICK: Duration = Duration::from_millis(10);
 /// 1 January 2026.
@@ -83,7 +84,7 @@ pub(super) fn serve(talk: &mut Talk, now: Instant, topic: TopicId) -> InboxId {
 }
 
 pub(super) fn subscribe(talk: &mut Talk, now: Instant, topic: TopicId) -> InboxId {
-    talk.open(now, &[topic], SubscribeOptions::new().messages_only().when_full(WhenFull::Wait)).unwrap()
+    talk.open(now, &[topic], SubscribeOptions::new().messages_only().max_messages(MESSAGES_MAX)).unwrap()
 }
 
 impl World {

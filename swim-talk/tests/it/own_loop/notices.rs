@@ -7,7 +7,7 @@ use swim_core::{Instant, Machine as _, Name};
 use swim_talk::internal::TalkInternals as _;
 use swim_talk::{
     Bytes, CallOptions, Dest, LockError, LockSettings, Notice, Raw, RawResponse, SendError, StoreConfig,
-    StoreWrite, SubscribeOptions, Topic, VoterRecord, WhenFull,
+    StoreWrite, SubscribeOptions, Topic, VoterRecord,
 };
 
 use super::{COUNT, DOUBLE, Loop, talk};
@@ -124,8 +124,7 @@ fn a_notice_of_a_command_ends_the_sleep_of_the_loop() {
 fn a_sender_that_meets_backpressure_gets_one_notice_of_room() {
     const BULK: Topic<Bytes, (), Raw> = Topic::new("bulk");
     let mut it = Loop::joined();
-    let inbox =
-        it.talks[0].subscribe(it.now, &[&BULK], SubscribeOptions::new().when_full(WhenFull::Wait)).unwrap();
+    let inbox = it.talks[0].subscribe(it.now, &[&BULK], SubscribeOptions::new().max_messages(20)).unwrap();
     it.run(1_000);
     let body = Bytes::from(vec![0; 100_000]);
     let results: Vec<_> = (0..30).map(|_| it.talks[0].publish_value(it.now, &BULK, &body)).collect();

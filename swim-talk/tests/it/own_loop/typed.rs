@@ -56,8 +56,7 @@ fn a_subscriber_owns_no_keys_and_a_service_runs_told_messages_but_no_published_o
     it.talks[1].tell_value(it.now, Dest::One(id(0)), &COUNT, &3).unwrap();
     it.run(500);
     assert_eq!(it.talks[0].next_request(it.now, &service).unwrap().0, 3);
-    it.run(10);
-    assert_eq!(it.count_warnings(0, "\"m1\" publishes on \"count\""), 1);
+    assert!(it.talks[0].next_request(it.now, &service).is_none());
 }
 
 #[test]
@@ -130,11 +129,14 @@ fn a_detached_call_reaches_all_handlers_and_is_freed_however_it_ends() {
 }
 
 #[test]
-fn a_loop_that_reads_a_service_item_by_item_also_gets_published_messages() {
-    let Loop { mut talks, now, .. } = Loop::joined();
-    let talk = &mut talks[0];
-    let service = talk.serve(now, &[&COUNT], SubscribeOptions::new()).unwrap();
-    talk.publish_value(now, &COUNT, &1).unwrap();
-    let delivery = talk.next_delivery(now, service.id());
-    assert!(matches!(delivery, Some(swim_talk::Delivery::Message(message)) if message.request().is_none()));
+fn a_publisher_is_warned_if_its_topic_has_only_servers() {
+    let mut it = Loop::joined();
+    let service = it.talks[0].serve(it.now, &[&COUNT], SubscribeOptions::new()).unwrap();
+    it.run(1_000);
+    for count in 0..2 {
+        assert_eq!(it.talks[1].publish_value(it.now, &COUNT, &count), Ok(0));
+    }
+    it.run(500);
+    assert_eq!(it.talks[0].next_delivery(it.now, service.id()), None);
+    assert_eq!(it.count_warnings(1, "\"count\" has servers and no subscriber"), 1);
 }

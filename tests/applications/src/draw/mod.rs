@@ -41,7 +41,7 @@ enum Load {
     Pressure,
     /// One large call after the other, between two members.
     Repetition,
-    /// More members than a message reaches directly.
+    /// More members than a broadcast reaches directly.
     Crowd,
 }
 
@@ -92,8 +92,6 @@ impl Plan {
             let affordable = if matches!(draw.load, Load::Light | Load::Bursts(_)) { 15e6 } else { 300e6 };
             if draw.rng.chance((affordable / plan.bytes()).min(1.0)) {
                 draw.add_rare_options(&mut plan);
-                // With two direct receivers, the limit of hops lets a message reach only about 16 members.
-                plan.forwards &= !matches!(situation, Some(Situation::FanOut)) || plan.names().len() < 10;
                 return plan;
             }
         }
@@ -264,7 +262,7 @@ impl Draw {
 
     fn crowd_steps(&mut self) -> Vec<Step> {
         let topics = vec![self.topics.1[0].into()];
-        let broadcast = Send { how: Some(How::Broadcast), topics, bytes: vec![0], count: 1, gap_ms: 0 };
+        let broadcast = Send { how: Some(How::Broadcast), topics, count: 1, ..Send::default() };
         vec![Step::Joined, Step::Sleep(self.pause()), Step::Send(broadcast)]
     }
 
@@ -420,7 +418,8 @@ impl Draw {
             topic: self.topics.0.into(),
             when_full: match self.rng.below(10) {
                 0 => Some(WhenFull::DropNewest),
-                1..4 => Some(WhenFull::Wait),
+                1 => Some(WhenFull::DropOldest),
+                2..4 => Some(WhenFull::Wait),
                 _ => None,
             },
             max_messages: self.option(&[1, 10, 100]),
@@ -436,6 +435,7 @@ impl Draw {
             replay: role.subject == Subject::Broadcasts && self.rng.chance(0.4),
             busy_ms: self.sometimes(0.25, &[5_000, 5_000, 30_000]),
             read_ms: self.sometimes(0.4, &[1, 10, 50, 200]),
+            replies: false,
         })
     }
 
@@ -472,6 +472,7 @@ impl Draw {
         // Each message is followed by an empty one.
         let is_mixed = self.rng.chance(0.25);
         Step::Send(Send {
+            waits: matches!(how, Some(How::Tell(_))) && self.rng.chance(0.5),
             how,
             topics: self.topics.1.iter().map(|&topic| topic.into()).collect(),
             bytes: if is_mixed { vec![bytes, 0] } else { vec![bytes] },

@@ -6,8 +6,8 @@ use adapter_sim::{Rng, Seed};
 
 use super::{Draw, KB, Load, MB, Role, Subject};
 use crate::plan::{
-    Call, End, Fault, FaultKind, How, Inbox, Lock, Member, Plan, Send, Serve, Step, Subscribe, To, WhenFull,
-    Write,
+    Call, End, Fault, FaultKind, How, Inbox, Lock, Member, Plan, REPLIES, Send, Serve, Step, Subscribe, To,
+    WhenFull, Write,
 };
 
 /// Time by which the members that start at once know each other, at any latency.
@@ -32,6 +32,10 @@ pub enum Situation {
     FanOut,
     /// A server leaves and starts again, while a member keeps calling it.
     Deployment,
+    /// Programs with default options rely on a subscription at once.
+    Impatience,
+    /// A script sends faster than its readers read, and leaves at once.
+    Feed,
 }
 
 impl Situation {
@@ -47,6 +51,8 @@ impl Situation {
             180..200 => Self::LastMessages,
             200..202 => Self::FanOut,
             202..222 => Self::Deployment,
+            222..272 => Self::Impatience,
+            272..312 => Self::Feed,
             _ => return None,
         })
     }
@@ -68,8 +74,12 @@ fn inbox(topic: &str) -> Inbox {
     Inbox { topic: topic.into(), ..Inbox::default() }
 }
 
+fn subscription(topic: &str) -> Subscribe {
+    Subscribe { inbox: inbox(topic), ..Subscribe::default() }
+}
+
 fn messages(how: Option<How>, count: u32, bytes: u32, gap_ms: u32) -> Step {
-    Step::Send(Send { how, topics: vec!["job/a".into()], bytes: vec![bytes], count, gap_ms })
+    Step::Send(Send { how, topics: vec!["job/a".into()], bytes: vec![bytes], count, gap_ms, waits: false })
 }
 
 impl Draw {
@@ -87,6 +97,8 @@ impl Draw {
             Situation::LastMessages => self.add_last_messages(&mut plan),
             Situation::FanOut => self.add_fan_out(&mut plan),
             Situation::Deployment => self.add_deployment(&mut plan),
+            Situation::Impatience => self.add_impatience(&mut plan),
+            Situation::Feed => self.add_feed(&mut plan),
         }
         plan
     }
@@ -106,7 +118,7 @@ impl Draw {
             && self.rng.chance(0.3)
         {
             // Backpressure matters only if a burst fills the window, and a reader or a link is slow.
-            step.inbox.when_full = Some(WhenFull::Wait);
+            step.inbox.when_full = self.pick(&[None, Some(WhenFull::Wait)]);
             step.inbox.max_messages = self.pick(&[0, 1]);
             step.read_ms = self.pick(&[0, 1_000]);
             plan.kb_per_second = self.pick(&[0, 1_000]);
@@ -127,7 +139,7 @@ impl Draw {
         if self.rng.chance(0.4) {
             receivers.truncate(1);
         }
-        // Mostly before the first message, because a broken connection may lose messages.
+        // Mostly before the first message, because the oracle demands more then.
         let at_ms = if self.rng.chance(0.9) { SETTLED_MS - 1_000 } else { self.time(1_000, 15_000) };
         for other in plan.members.iter().filter(|member| member.name != "c") {
             if other.name == "b" || self.rng.chance(0.3) {
@@ -150,9 +162,9 @@ impl Draw {
             steps.push(Step::Send(Send {
                 how,
                 topics: vec!["news".into()],
-                bytes: vec![],
                 count: 1,
                 gap_ms: 1_000,
+                ..Send::default()
             }));
         }
         // Calls and broadcasts have their own connection, which finds its relay at another time.
@@ -166,7 +178,7 @@ impl Draw {
                 ..Call::default()
             };
             let how = Some(How::Broadcast);
-            let broadcast = Send { how, topics: vec!["news".into()], bytes: vec![], count, gap_ms };
+            let broadcast = Send { how, topics: vec!["news".into()], count, gap_ms, ..Send::default() };
             steps.push(spawn(if self.rng.chance(0.7) { Step::Call(call) } else { Step::Send(broadcast) }));
             steps.push(Step::Sleep(self.pick(&[0, 1_000, 1_000, 5_000, LONG_PAUSE_MS])));
         }
@@ -234,7 +246,7 @@ impl Draw {
         };
         plan.members = vec![member("a", first), caller, server];
         if self.rng.chance(0.7) {
-            let subscribe = Step::Subscribe(Subscribe { inbox: inbox("job/a"), ..Subscribe::default() });
+            let subscribe = Step::Subscribe(subscription("job/a"));
             plan.members.push(Member { copies: self.pick(&[0, 0, 2]), ..member("d", vec![subscribe]) });
         }
     }
@@ -344,7 +356,7 @@ impl Draw {
         self.load = Load::Crowd;
         let to = self.pick(&[To::All, To::Matching, To::Nearest]);
         let how = self.rng.chance(0.8).then_some(How::Tell(Some(to)));
-        let subscribe = Step::Subscribe(Subscribe { inbox: inbox("job/a"), ..Subscribe::default() });
+        let subscribe = Step::Subscribe(subscription("job/a"));
         let (copies, bytes) = self.pick(&[(5, 15 * MB), (5, 15 * MB), (19, 4 * MB), (69, 3 * MB)]);
         let sender = member("a", vec![Step::Sleep(SETTLED_MS), messages(how, 1, bytes, 0)]);
         plan.members = vec![sender, Member { copies, ..member("c", vec![subscribe]) }];
@@ -371,5 +383,74 @@ impl Draw {
         };
         let caller = member("b", vec![Step::Sleep(SETTLED_MS), Step::Call(call)]);
         plan.members = vec![member("a", vec![]), caller, server];
+    }
+
+    fn add_impatience(&mut self, plan: &mut Plan) {
+        let mut late = Member { copies: self.pick(&[0, 0, 2]), ..member("c", vec![]) };
+        if self.rng.chance(0.5) {
+            late.start_ms = SETTLED_MS;
+        } else {
+            late.steps.push(Step::Sleep(SETTLED_MS));
+        }
+        let steps = if self.rng.chance(0.6) {
+            // It subscribes to the replies, and asks.
+            let to = self.pick(&[To::Named("b".into()), To::All, To::Matching]);
+            let how = self.rng.chance(0.5).then_some(How::Tell(Some(to)));
+            late.steps.push(Step::Subscribe(subscription(REPLIES)));
+            late.steps.push(messages(how, self.pick(&[1, 3]), 0, 0));
+            vec![Step::Subscribe(Subscribe { replies: true, ..subscription("job/a") })]
+        } else {
+            // Its flush confirms the subscription, in the middle of a stream.
+            late.steps.extend([Step::Subscribe(subscription("job/a")), Step::Flush(30_000)]);
+            vec![Step::Sleep(SETTLED_MS), messages(None, 200, 0, self.pick(&[1, 10]))]
+        };
+        if self.rng.chance(0.3) {
+            // The others know an earlier process, which has left.
+            late.steps.push(Step::Sleep(1_000));
+            (late.end, late.reruns, late.last_stays) = (Some(End::Leave), 1, true);
+        }
+        let bystanders = Member { copies: self.pick(&[0, 0, 4]), ..member("a", vec![]) };
+        plan.members = vec![bystanders, member("b", steps), late];
+    }
+
+    fn add_feed(&mut self, plan: &mut Plan) {
+        self.load = Load::Bursts(8 * MB);
+        let (count, bytes) = self.pick(&[(300, 0), (300, 0), (60, 100 * KB), (1_200, 10 * KB), (4, 5 * MB)]);
+        let inbox =
+            Inbox { max_messages: if bytes == 0 { self.pick(&[1, 10]) } else { 0 }, ..inbox("job/a") };
+        let work_ms = self.pick(&[1, 10, 50]);
+        let (reader, to) = if self.rng.chance(0.6) {
+            let to = self.pick(&[To::Named("c".into()), To::All, To::Matching]);
+            let step = Subscribe { inbox, read_ms: work_ms, ..Subscribe::default() };
+            (Step::Subscribe(step), self.rng.chance(0.5).then_some(Some(to)))
+        } else {
+            let to = self.pick(&[None, Some(To::Named("c".into())), Some(To::Owner), Some(To::All)]);
+            (Step::Serve(Serve { inbox, handlers: 1, work_ms, ..Serve::default() }), Some(to))
+        };
+        let (how, topics) = (to.map(How::Tell), vec!["job/a".into()]);
+        let feed = Send {
+            waits: how.is_some(),
+            how,
+            topics,
+            bytes: vec![bytes],
+            count,
+            gap_ms: self.pick(&[0, 0, 1]),
+        };
+        let script = Member {
+            start_ms: SETTLED_MS,
+            copies: self.sometimes(0.2, &[1]),
+            end: Some(self.pick(&[End::Leave, End::Return])),
+            ..member("b", vec![Step::Send(feed)])
+        };
+        plan.members = vec![
+            member("a", vec![]),
+            script,
+            Member { copies: self.pick(&[0, 1]), ..member("c", vec![reader]) },
+        ];
+        if self.rng.chance(0.4) {
+            let kind = Some(self.pick(&[FaultKind::Reset, FaultKind::BlackHole]));
+            let (member, at_ms) = (self.pick(&["b", "c"]).into(), SETTLED_MS + self.time(100, 3_000));
+            plan.faults.push(Fault { kind, member, at_ms, for_ms: 0 });
+        }
     }
 }

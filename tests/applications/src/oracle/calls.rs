@@ -222,7 +222,7 @@ impl Calling<'_> {
         let sizes: Vec<f64> = requests.chain(messages).map(|bytes| f64::from(bytes) + OVERHEAD).collect();
         let (count, bytes) = (sizes.len().max(1), sizes.iter().sum::<f64>() + writes);
 
-        // Manual: "Requests are always rejected with `Busy`."
+        // Manual: "Requests beyond them are rejected with `Busy`."
         let overflows = |serve: &&Serve| {
             let max_bytes = if serve.inbox.max_bytes == 0 { INBOX } else { f64::from(serve.inbox.max_bytes) };
             bytes > max_bytes || (1..count).contains(&(serve.inbox.max_messages as usize))
@@ -395,14 +395,6 @@ impl Calling<'_> {
             .filter(|inbox| !is_gone(inbox))
             .partition(|inbox| self.closed(inbox) > end + needed);
 
-        // Manual: "If a forwarder's queue to that caller is full, the call fails with `Refused`."
-        let is_forwarded = facts.has_forwarders() && is_many(step.to.as_ref());
-        if is_forwarded
-            && (facts.plan.bytes() > facts.queue_limit()
-                || facts.history.processes.iter().any(|it| it.ending.is_some()))
-        {
-            return None;
-        }
         let is_patient = step.keep_trying
             && !matches!(step.option, Some(CallOption::MaxCrashes | CallOption::WaitForHandler(_)));
         let must_succeed = if is_patient && matches!(step.to, None | Some(To::Owner | To::Named(_))) {

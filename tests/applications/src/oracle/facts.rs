@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use crate::history::{Flush, History, Job, Message, Place, Process, seconds};
+use crate::history::{Flush, History, Inbox, Job, Message, Place, Process, seconds};
 use crate::plan::{Fault, FaultKind, Member, Plan};
 
-/// The limit of a send queue and of an inbox, and the window of backpressure, in bytes.
+/// The limit of a send queue and of an inbox, and the least that a connection carries in a round trip, in bytes.
 const QUEUE: f64 = (4 << 20) as f64;
 pub(super) const INBOX: f64 = (4 << 20) as f64;
-pub(super) const WINDOW: f64 = (1 << 20) as f64;
+const WINDOW: f64 = (1 << 20) as f64;
 /// The limit of all send queues together.
 const ALL_QUEUES: f64 = (64 << 20) as f64;
 /// More than the bytes that a message takes besides its text.
@@ -191,7 +191,7 @@ impl Facts<'_> {
         self.is_calm_during(0.0, time)
     }
 
-    /// Returns whether a message to all members travels through some of them.
+    /// Returns whether broadcasts and key-values travel through some of the members.
     #[must_use]
     pub fn has_forwarders(&self) -> bool {
         self.members.len() > if self.plan.forwards { 2 } else { 64 }
@@ -302,6 +302,32 @@ impl Facts<'_> {
     /// Returns whether one long message to all members surely fits into their empty send queues.
     pub(super) fn fits_all_queues(&self, bytes: f64) -> bool {
         bytes * self.members.len() as f64 <= 0.9 * ALL_QUEUES
+    }
+
+    /// Returns whether all messages for an inbox together may reach one of its limits.
+    pub(super) fn may_fill(&self, inbox: &Inbox) -> bool {
+        // Manual: "10 000 messages or 4 MiB"
+        let options = inbox.options();
+        let messages = self.history.messages.iter().filter(|message| options.covers(&message.topic));
+        let (count, bytes) =
+            messages.fold((0, 0.0), |(count, bytes), it| (count + 1, bytes + f64::from(it.bytes) + OVERHEAD));
+        count >= if options.max_messages == 0 { 10_000 } else { options.max_messages }
+            || bytes > if options.max_bytes == 0 { INBOX } else { f64::from(options.max_bytes) }
+    }
+
+    /// Returns whether an inbox with the default policy may be full and unread for so long that it drops messages.
+    pub(super) fn may_stall(&self, inbox: &Inbox) -> bool {
+        // Manual: "After 10 s without a read or a running handler, it drops new messages until its next read."
+        let is_paused = |fault: &Fault| {
+            fault.kind == Some(FaultKind::Pause)
+                && fault.member == self.name(inbox.process)
+                && fault.for_ms >= 7_000
+        };
+        let is_busy = inbox.subscription().is_some_and(|step| step.busy_ms >= 10_000);
+        inbox.waits()
+            && inbox.options().when_full.is_none()
+            && (is_busy || self.plan.faults.iter().any(is_paused))
+            && self.may_fill(inbox)
     }
 
     /// Returns whether all members surely retain a broadcast for as long as a plan lasts.

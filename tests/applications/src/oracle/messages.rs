@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::facts::{INBOX, OVERHEAD, Sent, WINDOW};
+use super::facts::{INBOX, OVERHEAD, Sent};
 use super::{Facts, Law, Subject, Verdict};
 use crate::BROADCAST_REPAIR;
 use crate::history::{Call, Flush, Inbox, Item, Job, Message, seconds};
@@ -29,6 +29,7 @@ struct Reading<'a> {
 
 pub(super) fn judge(facts: &Facts<'_>, verdict: &mut Verdict) {
     let history = facts.history;
+    let mut readings = Vec::new();
     for (number, inbox) in history.inboxes.iter().enumerate() {
         let mut delivered = Vec::new();
         for (_, item) in &inbox.items {
@@ -53,8 +54,11 @@ pub(super) fn judge(facts: &Facts<'_>, verdict: &mut Verdict) {
                 reading.judge_order(sender, verdict);
             }
         }
+        reading.judge_jobs_at_leave(verdict);
+        readings.push(reading);
     }
     judge_single_receivers(facts, verdict);
+    judge_choices(facts, &readings, verdict);
     for process in 0..history.processes.len() {
         judge_refusals(facts, process, verdict);
     }
@@ -68,9 +72,9 @@ fn judge_refusals(facts: &Facts<'_>, process: usize, verdict: &mut Verdict) {
         let has_cause = match error.as_str() {
             // Manual: "After this step, messages, broadcasts and writes fail with `Leaving`"
             "Leaving" => facts.ending(process) <= *at,
-            // Manual: "`tell` returns `Full`; subscribers get `Missed`; responses wait"
+            // Manual: "`tell` returns `Full`; `publish` and `send` wait"
             // Manual: "`tell` returns `Full` once 4 MiB are queued, and `broadcast` once 256 broadcasts or 1 MiB are."
-            // Manual: "while a subscriber applies [backpressure]"
+            // Manual: "Once its inbox is full, `publish` and `send` wait until half of it is free, and `tell` returns `Full`."
             "Full" => {
                 let backlogs = backlogs.get_or_insert_with(|| facts.backlogs(process, |_| true));
                 let streams =
@@ -81,15 +85,18 @@ fn judge_refusals(facts: &Facts<'_>, process: usize, verdict: &mut Verdict) {
                         && f64::from(call.step.bytes) > facts.queue_limit()
                         && (call.began..call.end.map_or(history.end, |(end, _)| end)).contains(at)
                 };
-                message.how.is_some()
+                !message.waits
                     && (!facts.is_calm_until(*at)
                         || history.calls.iter().any(fills_queue)
                         || backlogs[&Sent::Message(number)] > facts.queue_limit()
                         || message.is_joining && message.is_broadcast() && !facts.is_retained(message)
-                        || history.inboxes.iter().any(|inbox| inbox.options().waits() || streams(inbox)))
+                        || history
+                            .inboxes
+                            .iter()
+                            .any(|inbox| inbox.waits() && facts.may_fill(inbox) || streams(inbox)))
             }
             // Manual: "The member is not alive, or does not exchange messages."
-            // Manual: "The member could not be reached a moment ago."
+            // Manual: "The member has failed, or its send queue is full and no connection to it has worked for 30 s."
             "UnknownMember" | "Unreachable" => {
                 let is_known = |run: usize| facts.since(run) <= *at && facts.stays(run);
                 let has_receiver = match &message.how {
@@ -137,6 +144,44 @@ fn judge_single_receivers(facts: &Facts<'_>, verdict: &mut Verdict) {
     }
 }
 
+/// A message whose sender chooses one of several members is delivered, if each choice would have to deliver it.
+fn judge_choices(facts: &Facts<'_>, readings: &[Reading<'_>], verdict: &mut Verdict) {
+    let delivered: BTreeSet<usize> = readings.iter().flat_map(|it| &it.delivered).map(|it| it.0).collect();
+    let keeps_all: Vec<bool> = readings.iter().map(Reading::holds_back).collect();
+    for (number, message) in facts.history.messages.iter().enumerate() {
+        let has_receiver = match &message.how {
+            Some(How::Tell(None | Some(To::AnyMatching))) => true,
+            // Only a server owns keys.
+            Some(How::Tell(Some(To::Owner))) => readings.iter().all(|it| it.inbox.service().is_some()),
+            _ => false,
+        };
+        if !has_receiver || !facts.is_calm() || !has_left_in_time(facts, number) {
+            continue;
+        }
+        let mut choices = readings.iter().filter(|it| it.reach(number) != Reach::Never).peekable();
+        let Some(first) = choices.peek().copied() else { continue };
+        if choices.all(|it| keeps_all[it.number] && it.is_due(number)) {
+            verdict.demand(Law::Taken, delivered.contains(&number), || {
+                first.violation(
+                    facts.name(message.process),
+                    vec![number],
+                    1,
+                    "lacks, like all other inboxes,",
+                )
+            });
+        }
+    }
+}
+
+/// Returns whether a message is confirmed, or its sender has not given up on it.
+fn has_left_in_time(facts: &Facts<'_>, number: usize) -> bool {
+    let process = facts.history.messages[number].process;
+    let sender = facts.process(process);
+    // Manual: "The member flushes for up to 8 s, but gives up after 4 s without progress."
+    let is_quick = |(ended, ending)| facts.leave_of(process).is_none() && ended - ending < 4.0;
+    sender.ended.zip(sender.ending).is_none_or(is_quick) || facts.confirmation_of(number).is_some()
+}
+
 /// The laws.
 impl Reading<'_> {
     fn judge_once(&self, verdict: &mut Verdict) {
@@ -163,20 +208,24 @@ impl Reading<'_> {
         let mut owed: Vec<usize> = sent.iter().copied().filter(|&number| self.is_owed(number)).collect();
         if self.inbox.subscription().is_some_and(|step| step.coalesce) {
             // Manual: "a message takes the place of an unread one from the same sender and topic"
-            // Manual: "`publish` then waits", so a task can send after one that began later.
+            // Manual: "`publish` and `send` wait", so a task can send after one that began later.
             let accepted = |number: &usize| self.message(*number).accepted().unwrap_or(f64::INFINITY);
             let mut by_time = sent.clone();
             by_time.sort_by(|one, other| accepted(one).total_cmp(&accepted(other)));
             let last: BTreeMap<&str, usize> =
                 by_time.iter().map(|&it| (&*self.message(it).topic, it)).collect();
-            // Manual: "An older value can then be read last, so send each topic in one way."
-            owed.retain(|&number| {
-                let message = self.message(number);
-                let mut others =
-                    sent.iter().map(|&it| self.message(it)).filter(|it| it.topic == message.topic);
-                last[&*message.topic] == number && others.all(|it| it.is_selected() == message.is_selected())
+            owed.retain(|&number| last[&*self.message(number).topic] == number);
+        }
+        let (early, mut owed): (Vec<usize>, Vec<usize>) = owed.into_iter().partition(|&number| {
+            !self.has_spread(self.message(number)) && !self.message(number).is_broadcast()
+        });
+        if !early.is_empty() && reported == 0 {
+            let lost: Vec<usize> = early.iter().copied().filter(|it| !delivered.contains(it)).collect();
+            verdict.demand(Law::InForce, lost.is_empty(), || {
+                self.violation(sender, lost.clone(), lost.len(), "lacks")
             });
         }
+        owed.extend(early.into_iter().filter(|_| reported > 0));
         if !owed.is_empty() {
             let lost: Vec<usize> = owed.iter().copied().filter(|it| !delivered.contains(it)).collect();
             // The manual promises no count for broadcasts, which may be on topics that the member has never seen.
@@ -189,7 +238,7 @@ impl Reading<'_> {
             if reported >= least && unreadable.is_empty() {
                 self.judge_lossless(sender, &owed, &delivered, verdict);
             }
-            self.judge_forwarders(sender, &owed, &delivered, verdict);
+            self.judge_confirmed(sender, &owed, &delivered, verdict);
         }
 
         // A service has one counter for all senders.
@@ -215,15 +264,12 @@ impl Reading<'_> {
         delivered: &BTreeSet<usize>,
         verdict: &mut Verdict,
     ) {
-        let has_room = self.has_room_for_all();
+        let (has_room, holds_back) = (self.has_room_for_all(), self.holds_back());
         let mut safe = Vec::new();
         for process in self.facts.runs_of(self.facts.name(self.message(owed[0]).process)) {
-            let backlogs = self.facts.backlogs(process, |message| !self.holds_back(message));
+            let backlogs = self.facts.backlogs(process, |_| true);
             for &number in owed.iter().filter(|&&number| self.message(number).process == process) {
-                let message = self.message(number);
-                if (has_room || self.holds_back(message))
-                    && self.arrives(number, backlogs[&Sent::Message(number)])
-                {
+                if (has_room || holds_back) && self.arrives(number, backlogs[&Sent::Message(number)]) {
                     safe.push(number);
                 }
             }
@@ -236,39 +282,53 @@ impl Reading<'_> {
         }
     }
 
-    /// Demands that the counters cover the messages that a forwarder has acknowledged, and that an inbox with room lacks.
-    fn judge_forwarders(
+    /// Holds under all faults, and however long the reader pauses.
+    fn judge_confirmed(
         &self,
         sender: &str,
         owed: &[usize],
         delivered: &BTreeSet<usize>,
         verdict: &mut Verdict,
     ) {
-        let (facts, processes) = (self.facts, &self.facts.history.processes);
-        // Only a last view has counters.
-        if !facts.has_only_firewalls()
-            || processes.iter().any(|it| it.last_view.is_none())
-            || !self.has_room_for_all()
-        {
+        let is_confirmed = |number: &usize| {
+            let message = self.message(*number);
+            // Manual: "A sender does not wait for a member that is declared dead."
+            !message.is_broadcast()
+                && self.facts.confirmation_of(*number).is_some()
+                && !self.facts.has_death(message.process, self.inbox.process)
+        };
+        let mut confirmed: Vec<usize> = owed.iter().copied().filter(is_confirmed).collect();
+        if self.inbox.waits() && !confirmed.is_empty() {
+            confirmed.retain(|number| !delivered.contains(number));
+            verdict.demand(Law::Confirmed, confirmed.is_empty(), || {
+                self.violation(sender, confirmed.clone(), confirmed.len(), "lacks")
+            });
+        }
+    }
+
+    /// The other laws cover a worker that stays.
+    fn judge_jobs_at_leave(&self, verdict: &mut Verdict) {
+        let facts = self.facts;
+        // Manual: "Both return `true` if all data has arrived and no message is still queued for a local handler."
+        let Some(leave) = facts.leave_of(self.inbox.process).filter(|it| it.has_succeeded()) else { return };
+        if self.inbox.service().is_none() || !self.inbox.waits() || self.inbox.closed.is_some() {
             return;
         }
-        let is_lost = |number: &usize| {
-            !delivered.contains(number)
-                && !self.message(*number).is_broadcast()
-                && facts.confirmation_of(*number).is_some()
-        };
-        let lost: Vec<usize> = owed.iter().copied().filter(is_lost).collect();
-        // Manual: "A forwarder drops what exceeds its own send queue, and counts it in `messages_lost`."
-        let views = processes.iter().filter_map(|process| process.last_view.as_ref());
-        let counted: u64 = views.map(|view| view.counters["messages_lost"]).sum();
-        verdict.demand(Law::Counted, lost.len() as u64 <= counted, || {
-            self.violation(
-                sender,
-                lost.clone(),
-                lost.len(),
-                &format!("lacks, with {counted} counted as lost,"),
-            )
-        });
+        let started: BTreeSet<usize> = self.delivered.iter().map(|(number, _)| *number).collect();
+        for &number in &self.addressed {
+            let message = self.message(number);
+            let confirmed = facts.confirmation_of(number).and_then(|flush| flush.result.as_ref());
+            if confirmed.is_some_and(|(at, _)| *at < leave.began)
+                && self.reach(number) == Reach::Surely
+                && self.has_spread(message)
+                && facts.is_in_cluster(message.process, message.began)
+                && facts.is_calm_until(leave.began)
+            {
+                verdict.demand(Law::Job, started.contains(&number), || {
+                    self.violation(facts.name(message.process), vec![number], 1, "has left without")
+                });
+            }
+        }
     }
 
     fn judge_order(&self, sender: &str, verdict: &mut Verdict) {
@@ -281,17 +341,8 @@ impl Reading<'_> {
                 continue;
             }
             // Manual: "With `SubscribeOptions::coalesce`, a message takes the place of an unread one from the same sender and topic."
-            // Manual: "A new subscription that combines already subscribed topics is ordered only after the sender's backlog has
-            // drained"
-            // Manual: "A message can be overtaken if its topic has over 64 receivers and the other topic has different ones."
-            let is_by_topic = facts.has_forwarders() || coalesces || self.has_twin();
             // Manual: "Broadcasts and calls are not ordered relative to `tell` and `publish`."
-            // Manual: "`publish` and a `tell` to selected members can overtake each other on one topic, with `coalesce` or over 64
-            // subscribers."
-            let is_selected = (coalesces || facts.has_forwarders()) && message.is_selected();
-            // Manual: "A forwarded message can also be overtaken by a `tell` to one member, or overtake it."
-            let route = (is_selected, self.is_forwarded(message));
-            let series = (message.is_broadcast(), route, is_by_topic.then_some(&message.topic));
+            let series = (message.is_broadcast(), coalesces.then_some(&message.topic));
             let Some((earlier, earlier_stamp)) = last.insert(series, (number, stamp)) else { continue };
             // Two tasks have no order while both wait.
             let is_overtaken = number < earlier
@@ -387,15 +438,16 @@ impl Reading<'_> {
             // Manual: "`publish` and `broadcast` run no handler"
             Some(How::Broadcast) => Reach::Never,
             None if !serve.messages_as_requests => Reach::Never,
-            // Manual: "If a receiver serves the topic without subscribing to it, it runs its handler"
-            _ if reach == Reach::Surely && self.has_twin() => Reach::Maybe,
+            // Manual: "until you serve the topic again, or abort the task"
+            _ if reach == Reach::Surely && self.has_other_service() => Reach::Maybe,
             _ => reach,
         }
     }
 
-    /// Returns whether its process has or had another inbox.
-    fn has_twin(&self) -> bool {
-        self.facts.history.inboxes.iter().filter(|inbox| inbox.process == self.inbox.process).count() > 1
+    /// Returns whether its process has or had another service.
+    fn has_other_service(&self) -> bool {
+        let inboxes = self.facts.history.inboxes.iter();
+        inboxes.filter(|inbox| inbox.process == self.inbox.process && inbox.service().is_some()).count() > 1
     }
 
     /// Returns whether the member has read a message before this inbox was opened, so that it is not lost.
@@ -415,9 +467,45 @@ impl Reading<'_> {
 
     /// Returns whether the inbox must deliver a message or report it.
     fn is_owed(&self, number: usize) -> bool {
+        self.reach(number) == Reach::Surely && self.is_due(number)
+    }
+
+    /// Returns whether gossip has told all members of the inbox before a message.
+    fn has_spread(&self, message: &Message) -> bool {
+        (self.inbox.opened + self.facts.settle).max(self.facts.since(self.inbox.process)) <= message.began
+    }
+
+    /// Returns whether the sender of a message must know the inbox, however young that is.
+    fn is_in_force(&self, number: usize) -> bool {
+        let (facts, history, message) = (self.facts, self.facts.history, self.message(number));
+        let (sender, receiver) = (message.process, self.inbox.process);
+        let is_news = |(at, item): &(f64, Item)| {
+            *at <= message.began
+                && matches!(*item, Item::Message(read, _) if read >= self.inbox.messages
+                    && self.message(read).process == receiver && !self.message(read).is_broadcast())
+        };
+        let confirms = |flush: &Flush| {
+            flush.process == receiver
+                && facts.since(sender) <= flush.began
+                && facts.is_in_cluster(receiver, flush.began)
+                && matches!(flush.result, Some((at, Ok(()))) if at < message.began)
+        };
+        let mut inboxes_of_sender = history.inboxes.iter().filter(|inbox| inbox.process == sender);
+        number >= self.inbox.messages
+            // The other destinations select among the members that the node lists.
+            && message.is_for_all()
+            && self.inbox.subscription().is_some()
+            && facts.is_calm_until(message.began + facts.transit)
+            && (sender == receiver
+                || history.flushes[self.inbox.flushes..].iter().any(confirms)
+                || inboxes_of_sender.any(|inbox| inbox.items.iter().any(is_news)))
+    }
+
+    /// Returns whether the inbox must deliver a message or report it, if the sender has chosen its member.
+    fn is_due(&self, number: usize) -> bool {
         let (facts, message) = (self.facts, self.message(number));
         let (sender, receiver) = (message.process, self.inbox.process);
-        let Some(accepted) = message.accepted().filter(|_| self.reach(number) == Reach::Surely) else {
+        let Some(accepted) = message.accepted() else {
             return false;
         };
         let arrived = self.arrival(message, accepted);
@@ -433,12 +521,8 @@ impl Reading<'_> {
             return false;
         }
         // Manual: "A message can be lost silently just after subscribing"
-        if self.inbox.opened + facts.settle > message.began || facts.since(receiver) > message.began {
+        if !self.has_spread(message) && !self.is_in_force(number) {
             return self.replays(message);
-        }
-        // Manual: "Messages to more than 64 members are an exception, because other members forward them."
-        if self.is_forwarded(message) && !self.are_forwarders_safe(sender) {
-            return false;
         }
         // One of several seeds starts a new cluster, which others can join.
         // Manual: "So does a member that is among its own seeds, while no other seed responds."
@@ -484,10 +568,15 @@ impl Reading<'_> {
             // Manual: "reaches all members, including those that were partitioned for up to ten minutes"
             return facts.stays(sender) || confirmation.is_some() && facts.is_connected(sender, receiver);
         }
+        // Manual: "queued messages still arrive; those published meanwhile count as `Missed`"
+        let met = (self.inbox.opened + facts.settle).max(facts.since(receiver)).max(facts.since(sender));
+        if message.is_for_all() && facts.stays(sender) && met <= message.began && facts.is_calm_until(met) {
+            return true;
+        }
         // Manual: "`Missed` counts only messages whose publisher knew the subscriber."
         let knew_inbox = message.known.iter().any(|name| name == facts.name(receiver))
             && facts.is_calm_during(self.inbox.opened, self.inbox.opened + facts.settle);
-        // Manual: "or while the subscriber is declared dead"
+        // Manual: "or if the publisher exits before it can report the loss"
         // Manual: "Otherwise they log what was lost, and reachable subscribers get `Missed`."
         knew_inbox
             && !facts.has_death(sender, receiver)
@@ -499,10 +588,8 @@ impl Reading<'_> {
 
     /// Returns the time by which a message has arrived, or its loss is known, unless a fault prevents that.
     fn arrival(&self, message: &Message, accepted: f64) -> f64 {
-        // Manual: "Queued messages keep their order, so backpressure on one delays the later ones on all topics."
-        let may_wait = message.is_joining && self.facts.history.inboxes.iter().any(|it| it.options().waits());
         let repair = if message.is_broadcast() { BROADCAST_REPAIR } else { 0.0 };
-        if may_wait { f64::MAX } else { accepted + self.facts.transit + repair }
+        accepted + self.facts.transit + repair
     }
 
     /// Returns the time by which the program has read what has arrived.
@@ -530,33 +617,10 @@ impl Reading<'_> {
             && (0..facts.history.processes.len()).any(keeps)
     }
 
-    fn is_forwarded(&self, message: &Message) -> bool {
-        self.facts.has_forwarders() && !matches!(&message.how, Some(How::Tell(to)) if !is_many(to.as_ref()))
-    }
-
-    /// Returns whether no forwarder can lose a message: no other member ends, no queue is full, and at most one pair of
-    /// members cannot connect.
-    fn are_forwarders_safe(&self, sender: usize) -> bool {
-        let facts = self.facts;
-        let mut others =
-            (0..facts.history.processes.len()).filter(|&it| facts.name(it) != facts.name(sender));
-        let blocked: usize = facts.plan.faults.iter().map(|fault| fault.blocked().len()).sum();
-        let is_alone = facts.history.messages.len() == 1 && facts.history.calls.is_empty();
-        (facts.is_calm() || facts.has_only_firewalls() && blocked == 1)
-            && (is_alone || facts.plan.bytes() < facts.queue_limit())
-            && others.all(|other| facts.stays(other))
-    }
-
     /// Returns whether a message has to reach the member, given the bytes in its send queue.
     fn arrives(&self, number: usize, backlog: f64) -> bool {
         let (facts, message) = (self.facts, self.message(number));
-        let sender = facts.process(message.process);
-        // Manual: "The member flushes for up to 8 s, but gives up after 4 s without progress."
-        let has_left_in_time = sender.ended.zip(sender.ending).is_none_or(|(ended, ending)| {
-            let leave = facts.history.flushes.iter().find(|it| it.process == message.process && it.is_leave);
-            leave.is_none() && ended - ending < 4.0
-        });
-        if !has_left_in_time && facts.confirmation_of(number).is_none() {
+        if !has_left_in_time(facts, number) {
             return false;
         }
         if message.is_broadcast() {
@@ -568,40 +632,19 @@ impl Reading<'_> {
         {
             return false;
         }
-        // Manual: "`tell` returns `Full`; subscribers get `Missed`; responses wait"
+        // Manual: "If its send queue is full, the subscriber gets `Missed`, and the next flush fails."
         let own = f64::from(message.bytes) + OVERHEAD;
-        match self.holds_back(message) {
-            true => {
-                backlog + WINDOW + own.min(WINDOW) <= facts.queue_limit()
-                    && facts.fits_all_queues(own + WINDOW)
-            }
+        let is_for_one = matches!(&message.how, Some(How::Tell(to)) if !is_many(to.as_ref()));
+        self.inbox.waits()
+            || is_for_one
+            || backlog <= facts.queue_limit()
             // Only a fault leaves earlier messages in the queues of other members.
-            false => {
-                backlog <= facts.queue_limit()
-                    || backlog == own && (facts.is_calm() || facts.fits_all_queues(own))
-            }
-        }
+            || backlog == own && (facts.is_calm() || facts.fits_all_queues(own))
     }
 
-    /// Returns whether the inbox makes the sender of a message wait.
-    fn holds_back(&self, message: &Message) -> bool {
-        self.inbox.options().waits()
-            && self.inbox.options().covers(&message.topic)
-            && matches!(message.how, None | Some(How::Tell(Some(To::All))))
-            && !self.is_skipped()
-    }
-
-    /// Returns whether publishers may give up waiting for the member.
-    fn is_skipped(&self) -> bool {
-        let history = self.facts.history;
-        // Manual: "`publish` then waits while that subscriber has 1 MiB unread for the topic or prefix, unless it has read nothing
-        // for 10 s."
-        let pauses = |inbox: &Inbox| match inbox.subscription() {
-            Some(step) => step.busy_ms > 8_000,
-            None => !history.calls.is_empty(),
-        };
-        let mut inboxes = history.inboxes.iter().filter(|inbox| inbox.process == self.inbox.process);
-        inboxes.any(|inbox| inbox.options().waits() && pauses(inbox))
+    /// Returns whether the inbox makes its senders wait for as long as it is full.
+    fn holds_back(&self) -> bool {
+        self.inbox.waits() && !self.facts.may_stall(self.inbox)
     }
 
     /// Returns whether the inbox cannot overflow.
@@ -611,24 +654,14 @@ impl Reading<'_> {
         // Manual: "So a subscriber to `job/` reads a long `job/part` before the following `job/done`."
         let own_types = facts.member(facts.name(self.inbox.process)).newer_types;
         let is_idle = self.inbox.subscription().is_some_and(|step| step.busy_ms == 0 && step.read_ms == 0)
-            && (options.max_messages, options.max_bytes, options.waits()) == (0, 0, false)
+            && (options.max_messages, options.max_bytes) == (0, 0)
             && (facts.is_calm() || facts.has_only_firewalls())
             && messages.clone().all(|message| {
                 message.process != self.inbox.process
                     && facts.member(facts.name(message.process)).newer_types == own_types
             });
-        // Manual: "A full inbox drops its oldest messages."
-        if is_idle && !self.is_skipped() && !self.has_filled_at_once() {
-            return true;
-        }
-        // Manual: "10 000 messages or 4 MiB"
-        let requests = facts.history.calls.iter().filter(|_| self.inbox.service().is_some());
-        let sizes = messages.map(|message| message.bytes).chain(requests.map(|call| call.step.bytes));
-        let sizes: Vec<f64> = sizes.map(|bytes| f64::from(bytes) + OVERHEAD).collect();
-        let max_messages = if options.max_messages == 0 { 10_000 } else { options.max_messages as usize };
-        let max_bytes = if options.max_bytes == 0 { INBOX } else { f64::from(options.max_bytes) };
-        sizes.len() <= max_messages
-            && sizes.iter().sum::<f64>() <= if self.is_skipped() { max_bytes.min(WINDOW) } else { max_bytes }
+        // Manual: "`DropOldest`, `DropNewest` | drops a message, and reports `Missed`"
+        is_idle && !self.has_filled_at_once() || !facts.may_fill(self.inbox)
     }
 
     /// Returns whether a whole inbox has arrived before its reader ran, as a full send queue can.

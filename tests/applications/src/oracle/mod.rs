@@ -41,8 +41,11 @@ laws! {
     Accepted: "A message is refused only for a cause that the manual names.",
     Accounted: "Each message is delivered, reported as missed, or reported to its sender.",
     TrueMissed: "`Missed` counts only messages that were lost.",
-    Lossless: "Without a fault, nothing is lost under backpressure or within the limits.",
-    Counted: "A forwarder counts the messages that it drops.",
+    Lossless: "Between two running processes, nothing is lost under backpressure or within the limits.",
+    Confirmed: "An inbox with backpressure delivers each message that a flush or a leave has confirmed.",
+    Job: "A confirmed job starts, unless its worker crashes or reports that it could not leave cleanly.",
+    Taken: "Without a fault, a message for any one of several members reaches one.",
+    InForce: "A subscription is in force after a flush, and for the replies to what its member sends afterwards.",
     Readable: "A value of a compatible type is readable.",
     Order: "The messages of a sender keep their order, across its restarts.",
     AtMostOnce: "A handler starts at most once, unless the call is idempotent.",
@@ -177,7 +180,9 @@ fn must_succeed(facts: &Facts<'_>, flush: &Flush) -> bool {
         return false;
     }
     let backlog = facts.backlogs(flush.process, |_| true).into_values().fold(0.0, f64::max);
-    if backlog > facts.queue_limit() {
+    let may_drop = !history.calls.is_empty() || history.inboxes.iter().any(|inbox| !inbox.waits());
+    if backlog > facts.queue_limit() && may_drop || history.inboxes.iter().any(|inbox| facts.may_stall(inbox))
+    {
         return false;
     }
     // Manual: "A flush also fails if a member rejects key-values because of a [limit]"
@@ -198,12 +203,6 @@ fn must_succeed(facts: &Facts<'_>, flush: &Flush) -> bool {
     // Manual: "Both return `true` if all data has arrived and no message is still queued for a local handler."
     let mut own_inboxes = history.inboxes.iter().filter(|inbox| inbox.process == flush.process);
     if own_inboxes.any(|inbox| inbox.service().is_some_and(|it| flush.is_leave || it.streams())) {
-        return false;
-    }
-    // Manual: "Queued messages keep their order, so backpressure on one delays the later ones on all topics."
-    if history.bytes_sent() > facts::WINDOW / 2.0
-        && history.inboxes.iter().any(|inbox| inbox.options().waits())
-    {
         return false;
     }
     // Manual: "State channel writes get the full 8 s."

@@ -7,7 +7,7 @@ use adapter_sim::talk::{Dest, Stamp, SubscribeOptions, WhenFull};
 use super::millis;
 use super::process::{Number, Order, Process, Topic, kind, text};
 use crate::history::{self, Item, Message, Reader};
-use crate::plan::{self, How, Step, To};
+use crate::plan::{self, How, REPLIES, Step, To};
 
 pub(super) fn dest(to: Option<&To>, key: usize) -> Dest<'static> {
     match to {
@@ -23,11 +23,12 @@ pub(super) fn dest(to: Option<&To>, key: usize) -> Dest<'static> {
 }
 
 pub(super) fn options(inbox: &plan::Inbox) -> SubscribeOptions {
-    let mut options = SubscribeOptions::new().when_full(match inbox.when_full {
-        None => WhenFull::DropOldest,
-        Some(plan::WhenFull::DropNewest) => WhenFull::DropNewest,
-        Some(plan::WhenFull::Wait) => WhenFull::Wait,
-    });
+    let mut options = match inbox.when_full {
+        None => SubscribeOptions::new(),
+        Some(plan::WhenFull::DropOldest) => SubscribeOptions::new().when_full(WhenFull::DropOldest),
+        Some(plan::WhenFull::DropNewest) => SubscribeOptions::new().when_full(WhenFull::DropNewest),
+        Some(plan::WhenFull::Wait) => SubscribeOptions::new().when_full(WhenFull::Wait),
+    };
     if inbox.max_messages > 0 {
         options = options.max_messages(inbox.max_messages as usize);
     }
@@ -51,6 +52,7 @@ impl<N: Number> Process<N> {
                 messages.push(Message {
                     process,
                     how,
+                    waits: step.how.is_none() || step.waits && step.how != Some(How::Broadcast),
                     topic: name.clone(),
                     bytes,
                     began,
@@ -65,6 +67,10 @@ impl<N: Number> Process<N> {
             let result = match &step.how {
                 None => self.handle.publish(&topic, &order).await.map(drop),
                 Some(How::Broadcast) => self.handle.broadcast(&topic, &order).map(drop),
+                Some(How::Tell(to)) if step.waits => {
+                    let sent = self.handle.send(dest(to.as_ref(), number), &topic, &order);
+                    sent.await.map(drop)
+                }
                 Some(How::Tell(to)) => self.handle.tell(dest(to.as_ref(), number), &topic, &order).map(drop),
             };
             let result = result.map_err(|error| match error {
@@ -103,7 +109,7 @@ impl<N: Number> Process<N> {
         let Some(mut subscription) = self.unless_leaving(self.handle.subscribe(&[&topic], options)) else {
             return;
         };
-        let plan::Subscribe { busy_ms, read_ms, .. } = step;
+        let plan::Subscribe { busy_ms, read_ms, replies, .. } = step;
         // The run lasts until the reader has begun.
         self.handle.spawn(self.clone().take(Step::Sleep(busy_ms)));
         let this = self.clone();
@@ -119,6 +125,10 @@ impl<N: Number> Process<N> {
                 let (now, is_message) = (this.now(), matches!(item, Item::Message(..)));
                 this.history().inboxes[inbox].items.push((now, item));
                 this.sleep(if is_message { read_ms } else { 0 }).await;
+                if replies && is_message {
+                    this.send(plan::Send { topics: vec![REPLIES.into()], count: 1, ..Default::default() })
+                        .await;
+                }
             }
         });
     }
@@ -128,8 +138,13 @@ impl<N: Number> Process<N> {
     where
         R: Future<Output = ()> + Send + 'static,
     {
+        let (messages, flushes) = {
+            let history = self.history();
+            (history.messages.len(), history.flushes.len())
+        };
+        let (process, opened) = (self.id, self.now());
         let record =
-            history::Inbox { process: self.id, reader, opened: self.now(), closed: None, items: vec![] };
+            history::Inbox { process, reader, opened, messages, flushes, closed: None, items: vec![] };
         let close_ms = record.options().close_ms;
         let inbox = self.history().inboxes.len();
         self.history().inboxes.push(record);

@@ -146,7 +146,7 @@ fn observe(cell: Cell, _is_promised: bool) {
         }
         "reports-drops" => match cell.subject {
             "events" => drop(process.expect("Lagged")),
-            "subscribe" => drop(process.expect("Missed")),
+
             // These have backpressure, or yield the current state.
             _ => {
                 let mut missing: Vec<String> = (0..BURST).map(item).collect();

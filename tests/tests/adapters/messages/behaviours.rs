@@ -33,8 +33,8 @@ pub(crate) const BEHAVIOURS: &[(&str, Behaviour)] = list![
     a_message_identifies_its_sender,
     a_handler_knows_whether_its_caller_is_proven,
     a_handler_that_panics_fails_only_its_own_call,
-    a_publisher_waits_for_a_slow_subscriber_that_requests_backpressure,
-    any_other_slow_subscriber_learns_how_many_messages_it_missed,
+    a_publisher_and_a_sender_wait_for_a_slow_subscriber,
+    a_subscriber_that_drops_learns_how_many_messages_it_missed,
     members_that_all_start_to_send_to_one_at_once_lose_nothing,
     a_member_that_has_ended_returns_errors_for_all_methods,
     a_request_is_cancelled_once_its_member_has_ended,
@@ -252,9 +252,9 @@ fn a_handler_that_panics_fails_only_its_own_call(adapters: Adapters) {
     assert_eq!(bob.ask(&WORDS, "hello").as_deref(), Ok("hello"));
 }
 
-fn a_publisher_waits_for_a_slow_subscriber_that_requests_backpressure(adapters: Adapters) {
+fn a_publisher_and_a_sender_wait_for_a_slow_subscriber(adapters: Adapters) {
     let [alice, bob] = adapters.cluster(["alice", "bob"]);
-    let mut reader = alice.subscribe(&WORDS, SubscribeOptions::new().when_full(WhenFull::Wait));
+    let mut reader = alice.subscribe(&WORDS, SubscribeOptions::new());
     bob.await_readers(&WORDS, 1);
     let word = |number: usize| format!("{number:0>60000}");
     let mut sent = 0;
@@ -262,19 +262,23 @@ fn a_publisher_waits_for_a_slow_subscriber_that_requests_backpressure(adapters: 
         sent += 1;
     }
     let publisher = thread::spawn(move || {
-        (sent..100).for_each(|number| assert_eq!(bob.publish(&WORDS, &word(number)), 1));
+        for number in sent..sent + 200 {
+            let send = if number < sent + 100 { Talker::publish } else { Talker::send };
+            assert_eq!(send(&bob, &WORDS, &word(number)), 1);
+        }
         // Dropping it would end the member while the last words are in its queue.
         bob
     });
-    for number in 0..100 {
+    for number in 0..sent + 200 {
         assert!(next_word(&mut reader) == word(number), "word {number}");
     }
     publisher.join().expect("all is sent");
 }
 
-fn any_other_slow_subscriber_learns_how_many_messages_it_missed(adapters: Adapters) {
+fn a_subscriber_that_drops_learns_how_many_messages_it_missed(adapters: Adapters) {
     let [alice, bob] = adapters.cluster(["alice", "bob"]);
-    let mut reader = alice.subscribe(&WORDS, SubscribeOptions::new().max_messages(3));
+    let mut reader =
+        alice.subscribe(&WORDS, SubscribeOptions::new().max_messages(3).when_full(WhenFull::DropOldest));
     bob.await_readers(&WORDS, 1);
     // Messages keep their order, so none of those that announced the reader arrives after this one.
     assert_eq!(bob.tell(&WORDS, "begin"), Ok(1));

@@ -162,6 +162,10 @@ impl Talker {
         of_each!(self, handle => wait handle.publish(topic, &value.into())).expect("it is sent")
     }
 
+    pub(crate) fn send(&self, topic: &TextTopic, value: &str) -> usize {
+        of_each!(self, handle => wait handle.send(Dest::Any, topic, &value.into())).expect("it is sent")
+    }
+
     pub(crate) fn broadcast(&self, topic: &TextTopic, value: &str) {
         let _stamp = of_each!(self, handle => handle.broadcast(topic, &value.into())).expect("it is sent");
     }
