@@ -1,7 +1,8 @@
 //! Steady traffic of each kind with default settings, for `tests/hosts/accidents`.
 //!
 //! `traffic NAME SEED` joins a cluster. The member `receiver` checks the numbers of what it reads. `sender` sends to it for ten seconds,
-//! prints a summary, and fails unless all has arrived once and in order, and each call has succeeded within 3 s. Others only relay.
+//! prints a summary, and fails unless all has arrived once and in order, and each call has succeeded within 3 s. It then sends more,
+//! and leaves at once. Others only relay.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -20,6 +21,8 @@ const COUNTS: Topic<(), [u64; 4]> = Topic::new("traffic/counts");
 const TICKS: u64 = 1_000;
 /// What each tick of 10 ms sends, in the order of the counts.
 const PER_TICK: [u64; 4] = [10, 10, 2, 5];
+/// Number of told messages, with those just before the leave.
+const LAST: u64 = TICKS * PER_TICK[1] + 1_000;
 
 #[tokio::main]
 async fn main() -> Result<(), Error> {
@@ -51,6 +54,9 @@ fn receive(cluster: &Handle<Talk>) -> Result<(), Error> {
                 match item {
                     TypedDelivery::Message { value, .. } if value == expected => counts[at].store(value + 1, Relaxed),
                     other => return println!("topic {at} has {other:?} in place of {expected}"),
+                }
+                if expected + 1 == LAST {
+                    println!("has the last message");
                 }
             }
         });
@@ -104,5 +110,12 @@ async fn send(cluster: &Handle<Talk>) -> Result<(), Error> {
     assert_eq!(counts, PER_TICK.map(|count| TICKS * count));
     assert!(failed.is_empty(), "{:?}", failed[0]);
     assert!(longest < Duration::from_secs(3) && accidents > 0);
+
+    println!("leaves");
+    tokio::time::sleep(Duration::from_millis(300)).await;
+    for number in counts[1]..LAST {
+        cluster.send(Dest::named("receiver"), &TOLD, &number).await?;
+    }
+    assert!(cluster.leave().await);
     Ok(())
 }
