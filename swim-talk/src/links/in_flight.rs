@@ -12,7 +12,7 @@ use swim_core::{Instant, MemberId};
 
 use super::Links;
 use super::flow::Queued;
-use super::lanes::LaneKey;
+use super::lanes::{Lane, LaneKey};
 use super::transport::Transport;
 use crate::loss_cause::LossCause;
 use crate::payload::Cargo;
@@ -102,7 +102,9 @@ impl<T: Transport> Links<T> {
 
     /// Returns the time of the last sign that bytes get through to a member; `None` if it has no link.
     pub(crate) fn last_progress(&self, member: MemberId) -> Option<Instant> {
-        self.carriers(member).map(|link| link.pulse.last_input()).max()
+        // After simultaneous dials, the member may write on a link that is no carrier here.
+        let links = Lane::ALL.into_iter().flat_map(|lane| self.links_of((member, lane)));
+        links.filter(|(_, link)| link.state.is_open()).map(|(_, link)| link.pulse.last_input()).max()
     }
 
     /// Asks the peers to confirm the messages in flight, and each further packet, at once.
