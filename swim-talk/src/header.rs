@@ -18,8 +18,8 @@ pub(crate) const HOPS_MAX: u8 = 4;
 /// The topic of key-values.
 pub(crate) const STORE_TOPIC: TopicId = TopicId::new("talk/store", "1");
 pub(crate) const ID_LEN: usize = 8;
-/// Upper bound of all counters in headers, so that adding to a received one cannot overflow.
-const COUNT_MAX: u64 = 1 << 62;
+/// Upper bound of the counters of broadcasts, so that their header fits, and adding to a received one cannot overflow.
+const COUNT_MAX: u64 = 1 << 49;
 
 /// The id of a member on the wire.
 pub(crate) type Id = [u8; ID_LEN];
@@ -127,7 +127,7 @@ pub(crate) enum Header {
     },
     /// The sender cannot dial the receiver, and asks it to dial this lane. Travels by datagram, or on the other lane.
     WantLink { lane: u8 },
-    /// These broadcasts of the sender have expired while the receiver counted as dead.
+    /// The sender could not send these broadcasts to the receiver, and no longer stores them.
     Discarded { origin: Origin, first: u64, last: u64 },
     /// The sender has given up messages to leave. The body has their gaps, each with the number of its packet. Travels by datagram.
     Farewell,
@@ -192,6 +192,8 @@ pub(crate) struct BroadcastHeader {
     pub(crate) stamp: u64,
     /// Milliseconds since it was broadcast: a duration, because the clocks of members may differ.
     pub(crate) age: u32,
+    /// Milliseconds between the first broadcast of its origin and this one. A member that has joined before then expects all of them.
+    pub(crate) since_first: u32,
     #[serde(with = "postcard::fixint::be")]
     pub(crate) topic: TopicKey,
     /// Number of the broadcast among those of its origin on this topic.

@@ -1,5 +1,5 @@
-//! The members that were declared dead while this one broadcast. If one returns after those broadcasts have expired, no gap in the
-//! numbers would show them, so their sender tells it.
+//! The members to which this one could not send a broadcast, because they counted as dead or their queues were full. They fetch what is
+//! still stored. No gap in the numbers need show the rest, so their sender names it.
 
 use alloc::collections::BTreeMap;
 
@@ -16,33 +16,47 @@ use crate::payload::Payload;
 #[derive(Default)]
 pub(super) struct Absent(BTreeMap<(MemberId, Origin), (Epoch, u64)>);
 
+impl Absent {
+    pub(super) fn add(&mut self, cx: &Context, member: MemberId, origin: Origin, first: u64) {
+        if let Some(epoch) = cx.epoch_of(member) {
+            self.0.entry((member, origin)).or_insert((epoch, first));
+        }
+    }
+}
+
 impl Broadcasts {
     pub(crate) fn on_members_changed(&mut self, cx: &mut Context) {
-        self.absent.0.retain(|&(id, origin), &mut (epoch, first)| {
-            let state =
-                cx.node.member_by_id(id).filter(|member| member.epoch() == epoch).map(|it| it.state());
-            let last = self.store.last_discarded(origin);
-            if state.is_some_and(|state| state <= State::Suspect) && first <= last {
-                let _sent = cx.send(
-                    id,
-                    Lane::Bulk,
-                    Payload::new(Header::Discarded { origin, first, last }, Bytes::new()),
-                );
-            }
-            state == Some(State::Dead)
-        });
-        self.note_absent(cx);
         self.start_sync(cx);
+        self.report_discarded(cx);
+        self.note_dead(cx);
     }
 
     /// Records the dead members, if this one has ever broadcast.
-    pub(super) fn note_absent(&mut self, cx: &Context) {
+    pub(super) fn note_dead(&mut self, cx: &Context) {
         let (epoch, 1..) = self.numbering.last() else { return };
         let origin = Origin::new(cx.id, epoch);
         let first = self.store.last_discarded(origin) + 1;
         for member in cx.node.departed().filter(|member| member.state() == State::Dead) {
-            self.absent.0.entry((member.name().id(), origin)).or_insert((member.epoch(), first));
+            self.absent.add(cx, member.name().id(), origin, first);
         }
+    }
+
+    /// Tells the live ones what they can no longer fetch, for as long as the rounds of anti-entropy last.
+    pub(super) fn report_discarded(&mut self, cx: &mut Context) {
+        self.absent.0.retain(|&(id, origin), (epoch, first)| {
+            match cx.node.member_by_id(id).filter(|member| member.epoch() == *epoch).map(|it| it.state()) {
+                Some(State::Dead) => return true,
+                Some(State::Alive | State::Suspect) => {}
+                _ => return false,
+            }
+            let last = self.store.last_discarded(origin);
+            // It follows the broadcasts that are queued.
+            let notice = Header::Discarded { origin, first: *first, last };
+            if *first <= last && cx.send(id, Lane::Bulk, Payload::new(notice, Bytes::new())).is_ok() {
+                *first = last + 1;
+            }
+            self.sync.next_round.is_some()
+        });
     }
 
     /// Gives up the broadcasts `first..=last` of the member that reports them as discarded.

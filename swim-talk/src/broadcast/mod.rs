@@ -9,7 +9,7 @@
 //!
 //! Each member keeps the broadcasts of that time in its [`store`]. [`progress`] decides when each is delivered, and when a missing one
 //! is given up, and [`losses`] which inboxes report that. [`sync`] finds and fetches the missing ones.
-//! [`numbering`] has the counters of the sender, and [`absent`] the members that it may have to tell of expired broadcasts.
+//! [`numbering`] has the counters of the sender, and [`absent`] the members that it could not send to.
 
 mod absent;
 mod losses;
@@ -31,7 +31,7 @@ use self::sync::SyncState;
 use crate::context::Context;
 use crate::deadline::earliest;
 use crate::dest::SendError;
-use crate::header::{BroadcastHeader, Origin};
+use crate::header::{BroadcastHeader, Header, Origin};
 use crate::inbox::Incoming;
 use crate::loss_cause::LossCause;
 use crate::message::Stamp;
@@ -47,6 +47,8 @@ pub(crate) struct Broadcasts {
     /// Time at which this member started. Earlier broadcasts are only delivered to inboxes with
     /// [`replay`](crate::SubscribeOptions::replay).
     started: Instant,
+    /// The time of its join, or of its start.
+    joined: Instant,
     numbering: Numbering,
     sync: SyncState,
     absent: Absent,
@@ -55,13 +57,14 @@ pub(crate) struct Broadcasts {
 }
 
 // `numbering`, `sync` and `absent` have bounded histories.
-budgets!(Broadcasts { returns: [store], stays: [started, numbering, sync, absent, before_join] });
+budgets!(Broadcasts { returns: [store], stays: [started, joined, numbering, sync, absent, before_join] });
 
 impl Broadcasts {
     pub(crate) fn new(now: Instant) -> Self {
         Self {
             store: Store::default(),
             started: now,
+            joined: now,
             numbering: Numbering::default(),
             sync: SyncState::default(),
             absent: Absent::default(),
@@ -88,19 +91,19 @@ impl Broadcasts {
         if cx.is_joining() && !self.store.has_room(origin, body.len()) {
             return Err(SendError::Full);
         }
-        let header = self.numbering.next(origin, topic.raw());
+        let header = self.numbering.next(cx.now, origin, topic.raw());
         let stored = Stored::new(cx.now, header, Subject::new(topic, name), body);
-        self.store.add(cx.now, stored.clone());
-        self.evict(cx, origin);
+        // As a new member, because an earlier process may have used the numbers before it.
+        self.store.add(cx.now, cx.now, stored.clone());
+        self.deliver(cx, origin);
         if header.number == 1 {
-            self.note_absent(cx);
+            self.note_dead(cx);
         }
         if cx.is_joining() {
             self.before_join += 1;
         } else {
-            send_to_all(cx, &self.store.payload(cx.now, &stored));
+            self.send_to_all(cx, &self.store.payload(cx.now, &stored));
         }
-        self.deliver(cx, origin);
         self.start_sync(cx);
         Ok(Stamp(header.stamp))
     }
@@ -112,6 +115,7 @@ impl Broadcasts {
     /// Sends the broadcasts that have waited for the join.
     pub(crate) fn send_after_join(&mut self, cx: &mut Context) {
         let (epoch, last) = self.numbering.last();
+        self.joined = cx.now;
         let count = core::mem::take(&mut self.before_join);
         let origin = Origin::new(cx.id, epoch);
         // Members skip what is older than their start, and the seed may have started just now.
@@ -121,6 +125,19 @@ impl Broadcasts {
         self.send_last(cx, count);
     }
 
+    fn send_to_all(&mut self, cx: &mut Context, payload: &Payload) {
+        let Header::Broadcast(BroadcastHeader { origin, number, .. }) = payload.header else {
+            return violated!("it is a broadcast");
+        };
+        let members = cx.node.members().map(|member| member.name().id());
+        let others: Vec<MemberId> = members.filter(|&member| cx.is_forwarder(member)).collect();
+        for member in cx.fan_out((cx.id, 0), others, payload) {
+            // It fetches the broadcast, if a member that has it stays.
+            cx.lose(member, payload.cargo, LossCause::QueueFull);
+            self.absent.add(cx, member, origin, number);
+        }
+    }
+
     /// Sends the last broadcasts of this member to all. Returns how many of them were still stored.
     pub(crate) fn send_last(&mut self, cx: &mut Context, count: u64) -> u64 {
         let (epoch, last) = self.numbering.last();
@@ -128,7 +145,7 @@ impl Broadcasts {
         for payload in
             self.store.payloads(cx.now, Origin::new(cx.id, epoch), (last + 1).saturating_sub(count), last)
         {
-            send_to_all(cx, &payload);
+            self.send_to_all(cx, &payload);
             sent += 1;
         }
         sent
@@ -140,9 +157,8 @@ impl Broadcasts {
             self.numbering.skip_used(header.origin.epoch, header.number);
         }
         let stored = Stored::new(cx.now, header, subject, received.body);
-        if self.store.add(cx.now, stored) {
+        if self.store.add(cx.now, if cx.is_joining() { cx.now } else { self.joined }, stored) {
             self.numbering.follow_stamp(header.stamp);
-            self.evict(cx, header.origin);
             self.deliver(cx, header.origin);
             self.start_sync(cx);
             let previous = header.number.saturating_sub(1);
@@ -167,9 +183,10 @@ impl Broadcasts {
         self.store.remove(origin, number);
     }
 
-    /// Delivers the broadcasts that are next in order, of all runs of this origin's sender.
+    /// Delivers the broadcasts that are next in order, of all runs of this origin's sender, and evicts old ones.
     fn deliver(&mut self, cx: &mut Context, origin: Origin) {
         self.deliver_through(cx, origin, 0);
+        self.evict(cx, origin);
     }
 
     /// Like [`deliver`](Self::deliver), but those of this origin up to the number `due` do not wait.
@@ -243,14 +260,13 @@ impl Broadcasts {
     pub(crate) fn handle_timeout(&mut self, cx: &mut Context) {
         while let Some(deadline) = self.store.take_due(cx.now) {
             match deadline {
-                StoreDeadline::Expired(origin, number) => {
-                    self.remove(cx, origin, number);
-                    self.store.on_expired(origin, number);
-                }
+                StoreDeadline::Expired(origin, number) => self.remove(cx, origin, number),
                 StoreDeadline::Unexplained(origin) => self.report_unexplained(cx, origin),
                 StoreDeadline::Missing(origin) => {
                     // Earlier runs that wait for the same broadcasts then go first.
                     self.store.forget_announced_before(origin);
+                    // Several gaps have waited at the same time.
+                    self.deliver_through(cx, origin, self.store.last_overdue(cx.now, origin));
                     self.deliver(cx, origin);
                     // The frontier has advanced, and this member may have the only copies.
                     self.start_sync(cx);
@@ -263,15 +279,6 @@ impl Broadcasts {
 
 fn local_origin(cx: &Context) -> Origin {
     Origin::new(cx.id, cx.node.local().epoch().get())
-}
-
-fn send_to_all(cx: &mut Context, payload: &Payload) {
-    let members = cx.node.members().map(|member| member.name().id());
-    let others: Vec<MemberId> = members.filter(|&member| cx.is_forwarder(member)).collect();
-    for member in cx.fan_out((cx.id, 0), others, payload) {
-        // It fetches the broadcast, if a member that has it stays.
-        cx.lose(member, payload.cargo, LossCause::QueueFull);
-    }
 }
 
 /// Returns a broadcast for its inboxes. It is not proven, because any member may have forwarded, and changed, it.

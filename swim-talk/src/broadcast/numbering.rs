@@ -13,6 +13,7 @@
 //! date is ahead. The clock does not follow the time after the start, so a wrong date matters only until the others have passed it.
 
 use alloc::collections::BTreeMap;
+use swim_core::Instant;
 
 use crate::header::{BroadcastHeader, Origin};
 use crate::topic::TopicKey;
@@ -31,6 +32,8 @@ pub(super) struct Numbering {
     epoch: u64,
     /// Number of the last broadcast.
     number: u64,
+    /// Time of the first one in that epoch.
+    first_at: Instant,
     /// Count of the last broadcast on each topic.
     counts: BTreeMap<TopicKey, u64>,
     /// Count after which new topics start. Larger than 0 after old topics were evicted: receivers ignore numbers that
@@ -40,16 +43,26 @@ pub(super) struct Numbering {
 
 impl Numbering {
     /// Returns the header of the next broadcast of this member.
-    pub(super) fn next(&mut self, origin: Origin, topic: TopicKey) -> BroadcastHeader {
+    pub(super) fn next(&mut self, now: Instant, origin: Origin, topic: TopicKey) -> BroadcastHeader {
         // A running node can change its epoch, and the numbers then start again. So do the counts, because receivers compare the
         // two to find the topics of lost broadcasts.
         if self.epoch != origin.epoch {
-            *self = Self { clock: self.clock, epoch: origin.epoch, ..Self::default() };
+            *self = Self { clock: self.clock, epoch: origin.epoch, first_at: now, ..Self::default() };
         }
         self.number += 1;
         self.clock = self.clock.max(origin.epoch.saturating_mul(STAMPS_PER_EPOCH)).saturating_add(1);
         let count = self.next_count(topic);
-        BroadcastHeader { origin, number: self.number, before: 0, stamp: self.clock, age: 0, topic, count }
+        let since_first = u32::try_from(now.since(self.first_at).as_millis()).unwrap_or(u32::MAX);
+        BroadcastHeader {
+            origin,
+            number: self.number,
+            before: 0,
+            stamp: self.clock,
+            age: 0,
+            since_first,
+            topic,
+            count,
+        }
     }
 
     /// Returns the epoch and the number of the last broadcast.

@@ -20,12 +20,15 @@ use crate::subject::Subject;
 pub(super) const RETENTION: Duration = Duration::from_secs(600);
 /// Time after a broadcast in which the next ones are not fetched: a frame takes 2 s at 256 kbit/s.
 const ARRIVING_FOR: Duration = Duration::from_millis(2_500);
-/// Maximum number of broadcasts.
+/// Maximum number of delivered broadcasts.
 const COUNT_MAX: usize = 1_024;
-/// Maximum number of bytes of all broadcasts.
+/// Maximum number of their bytes.
 const BYTES_MAX: usize = 4 << 20;
 /// One origin can use the limits divided by this number. A flood then evicts only its own broadcasts.
 const SHARES: usize = 4;
+/// Maximum number of bytes of the broadcasts that wait for earlier ones, which may still be in a session. They do not count for the
+/// other limits.
+const WAITING_BYTES_MAX: usize = 8 << 20;
 /// Maximum number of origins whose progress is stored.
 const ORIGINS_MAX: usize = 16_384;
 /// Maximum number of origins with announced broadcasts: those of several full stores.
@@ -34,7 +37,9 @@ const ANNOUNCED_MAX: usize = 4 * COUNT_MAX;
 #[derive(Default)]
 pub(super) struct Store {
     all: BTreeMap<(Origin, u64), Stored>,
-    bytes: usize,
+    /// Of the delivered ones.
+    retained: Amount,
+    waiting_bytes: usize,
     origins: BTreeMap<Origin, Record>,
     /// Latest expiry of a broadcast whose origin was forgotten. Broadcasts that expire by then may have been delivered.
     forgotten_until: Instant,
@@ -47,9 +52,15 @@ pub(super) struct Store {
 
 // `origins` is a bounded history, with its `deadlines`.
 budgets!(Store {
-    returns: [all, bytes, undelivered, announced],
-    stays: [origins, forgotten_until, deadlines]
+    returns: [all, waiting_bytes, undelivered, announced],
+    stays: [retained, origins, forgotten_until, deadlines]
 });
+
+#[derive(Clone, Copy, Default)]
+struct Amount {
+    count: usize,
+    bytes: usize,
+}
 
 struct Announced {
     last: u64,
@@ -64,6 +75,7 @@ pub(super) struct Stored {
     pub(super) body: Bytes,
     /// Not the time at which it was sent, which may be before the clock of this member started.
     pub(super) expires: Instant,
+    received: Instant,
 }
 
 /// The state of one origin. It outlasts the stored broadcasts, so that none is delivered twice.
@@ -72,14 +84,14 @@ struct Record {
     tally: Tally,
     /// Number of the first broadcast that is stored here, or that is missing although others may store it.
     first: u64,
-    /// Number of the last broadcast that has expired here.
-    expired: u64,
+
     /// The latest expiry among the delivered broadcasts.
     latest_expiry: Instant,
     last_received: Instant,
-    /// Number and size of the stored broadcasts.
+    /// Number of the stored broadcasts.
     count: usize,
-    bytes: usize,
+    /// Of those that were delivered.
+    retained: Amount,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -94,12 +106,26 @@ pub(super) enum StoreDeadline {
 impl Stored {
     pub(super) fn new(now: Instant, header: BroadcastHeader, subject: Subject, body: Bytes) -> Self {
         let age = Duration::from_millis(header.age.into());
-        Self { header, subject, body, expires: now + RETENTION.saturating_sub(age) }
+        Self { header, subject, body, expires: now + RETENTION.saturating_sub(age), received: now }
     }
 
     /// Returns the approximate size in memory, in bytes.
     fn size(&self) -> usize {
         size_of::<Self>() + self.subject.name().len() + self.body.len()
+    }
+}
+
+impl Amount {
+    fn add(&mut self, bytes: usize) {
+        *self = Self { count: self.count + 1, bytes: self.bytes + bytes };
+    }
+
+    fn remove(&mut self, bytes: usize) {
+        *self = Self { count: self.count - 1, bytes: self.bytes - bytes };
+    }
+
+    fn exceeds_share(self, shares: usize) -> bool {
+        self.count > COUNT_MAX / shares || self.bytes > BYTES_MAX / shares
     }
 }
 
@@ -109,20 +135,21 @@ impl Record {
             progress: Progress::new(next),
             tally: Tally::default(),
             first: next,
-            expired: 0,
+
             latest_expiry: Instant::ZERO,
             last_received: now,
             count: 0,
-            bytes: 0,
+            retained: Amount::default(),
         }
     }
 }
 
 /// Storage.
 impl Store {
-    /// Stores a broadcast, also beyond the limits. Returns `false` if it has expired, or may be a duplicate.
-    pub(super) fn add(&mut self, now: Instant, stored: Stored) -> bool {
-        let BroadcastHeader { origin, number, before, .. } = stored.header;
+    /// Stores a broadcast, also beyond the limits. Returns `false` if it has expired, or may be a duplicate. This member has been in the
+    /// cluster since `joined`.
+    pub(super) fn add(&mut self, now: Instant, joined: Instant, stored: Stored) -> bool {
+        let BroadcastHeader { origin, number, before, age, since_first, .. } = stored.header;
         if self.origins.len() >= ORIGINS_MAX && !self.origins.contains_key(&origin) {
             self.forget_origins();
         }
@@ -130,15 +157,15 @@ impl Store {
             return false;
         }
         // `before` lets a new member start with the first broadcast that others still store.
-        let next = number.saturating_sub(before.into());
+        let is_new = now.since(joined) <= Duration::from_millis(u64::from(age) + u64::from(since_first));
+        let next = if is_new { number.saturating_sub(before.into()) } else { number.min(1) };
         let record = self.origins.entry(origin).or_insert_with(|| Record::new(now, next));
         if number < record.progress.next() || self.all.contains_key(&(origin, number)) {
             return false;
         }
         record.last_received = now;
         record.count += 1;
-        record.bytes += stored.size();
-        self.bytes += stored.size();
+        self.waiting_bytes += stored.size();
         self.deadlines.insert((stored.expires, StoreDeadline::Expired(origin, number)));
         self.all.insert((origin, number), stored);
         self.undelivered.insert(origin);
@@ -147,7 +174,7 @@ impl Store {
 
     /// Forgets the origins that have been idle for longest. Usually their broadcasts have expired everywhere.
     fn forget_origins(&mut self) {
-        // At most `COUNT_MAX` origins have a stored broadcast, so there are enough others.
+        // At most twice `COUNT_MAX` origins have a stored broadcast, so there are enough others.
         let idle = self.origins.iter().filter(|(_, record)| record.count == 0);
         let mut idle: Vec<_> = idle.map(|(&origin, record)| (record.last_received, origin)).collect();
         idle.sort_unstable();
@@ -169,8 +196,11 @@ impl Store {
     /// Returns whether another broadcast with a body of this length fits the share of an origin.
     pub(super) fn has_room(&self, origin: Origin, len: usize) -> bool {
         let size = size_for(len);
-        let fits =
-            |record: &Record| record.count < COUNT_MAX / SHARES && record.bytes + size <= BYTES_MAX / SHARES;
+        let fits = |record: &Record| {
+            let mut retained = record.retained;
+            retained.add(size);
+            !retained.exceeds_share(SHARES)
+        };
         self.origins.get(&origin).is_none_or(fits)
     }
 
@@ -178,40 +208,53 @@ impl Store {
     /// limits.
     pub(super) fn next_to_evict(&self, origin: Origin) -> Option<(Origin, u64)> {
         let record = self.origins.get(&origin)?;
-        if record.count > 1 && (record.count > COUNT_MAX / SHARES || record.bytes > BYTES_MAX / SHARES) {
+        if record.retained.count > 1 && record.retained.exceeds_share(SHARES) {
             return Some((origin, self.oldest(origin)?));
-        }
-        if self.all.len() <= COUNT_MAX && self.bytes <= BYTES_MAX {
+        } else if self.waiting_bytes > WAITING_BYTES_MAX || self.undelivered.len() > COUNT_MAX {
+            return self.waiting(origin).next().map(|(&key, _)| key);
+        } else if !self.retained.exceeds_share(1) {
             return None;
         }
         self.deadlines.iter().find_map(|&(_, deadline)| match deadline {
-            StoreDeadline::Expired(origin, number) => Some((origin, number)),
-            StoreDeadline::Missing(_) | StoreDeadline::Unexplained(_) => None,
+            StoreDeadline::Expired(origin, number) if self.is_delivered(origin, number) => {
+                Some((origin, number))
+            }
+            _ => None,
         })
     }
 
+    fn is_delivered(&self, origin: Origin, number: u64) -> bool {
+        self.origins.get(&origin).is_some_and(|record| number < record.progress.next())
+    }
+
+    fn waiting(&self, origin: Origin) -> impl Iterator<Item = (&(Origin, u64), &Stored)> {
+        let next = self.origins.get(&origin).map_or(0, |record| record.progress.next());
+        self.all.range((origin, next)..=(origin, u64::MAX))
+    }
+
+    /// Returns the last broadcast of an origin that has waited for as long as a gap may last, or 0.
+    pub(super) fn last_overdue(&self, now: Instant, origin: Origin) -> u64 {
+        let overdue = self.waiting(origin).filter(|(_, stored)| now.since(stored.received) >= GAP_TIMEOUT);
+        overdue.last().map_or(0, |(&(_, number), _)| number)
+    }
+
+    /// Removes a broadcast that was delivered.
     pub(super) fn remove(&mut self, origin: Origin, number: u64) {
         let Some(stored) = self.all.remove(&(origin, number)) else {
             return violated!("only stored broadcasts are removed");
         };
         self.deadlines.remove(&(stored.expires, StoreDeadline::Expired(origin, number)));
-        self.bytes -= stored.size();
+        self.retained.remove(stored.size());
         if let Some(record) = self.origins.get_mut(&origin) {
             record.first = record.first.max(number.saturating_add(1));
             record.count -= 1;
-            record.bytes -= stored.size();
+            record.retained.remove(stored.size());
         }
     }
 
-    pub(super) fn on_expired(&mut self, origin: Origin, number: u64) {
-        self.origins.entry(origin).and_modify(|record| record.expired = record.expired.max(number));
-    }
-
-    /// Returns the number up to which no broadcast of an origin can still arrive. One that a later one has evicted may be in a queue.
+    /// Returns the number up to which no broadcast of this member is stored.
     pub(super) fn last_discarded(&self, origin: Origin) -> u64 {
-        let last =
-            |record: &Record| if record.count == 0 { record.first.saturating_sub(1) } else { record.expired };
-        self.origins.get(&origin).map_or(0, last)
+        self.origins.get(&origin).map_or(0, |record| record.first.saturating_sub(1))
     }
 
     fn oldest(&self, origin: Origin) -> Option<u64> {
@@ -239,7 +282,7 @@ impl Store {
 impl Store {
     /// Returns the message with a broadcast, with its current age.
     pub(super) fn payload(&self, now: Instant, stored: &Stored) -> Payload {
-        let Stored { header, subject, body, expires } = stored;
+        let Stored { header, subject, body, expires, .. } = stored;
         let age = RETENTION.saturating_sub(expires.since(now)).as_millis();
         // Those that are missing here count, too. A receiver would otherwise start after them, and not report their loss.
         let first = self.origins.get(&header.origin).map(|record| record.first);
@@ -345,6 +388,9 @@ impl Store {
             self.deadlines.insert((until, StoreDeadline::Missing(origin)));
         }
         let Action::Deliver { lost } = action else { return None };
+        self.waiting_bytes -= stored.size();
+        self.retained.add(stored.size());
+        record.retained.add(stored.size());
         if self.announced.get(&origin).is_some_and(|announced| announced.last <= number) {
             self.announced.remove(&origin);
         }
@@ -356,10 +402,7 @@ impl Store {
 
     /// Returns the delivered broadcasts that are still stored, in the order on which all members agree.
     pub(super) fn delivered(&self) -> Vec<Stored> {
-        let is_delivered = |origin: &Origin, number: u64| {
-            self.origins.get(origin).is_some_and(|record| number < record.progress.next())
-        };
-        let all = self.all.iter().filter(|((origin, number), _)| is_delivered(origin, *number));
+        let all = self.all.iter().filter(|&(&(origin, number), _)| self.is_delivered(origin, number));
         let mut delivered: Vec<(u64, &Stored)> = Vec::new();
         for (_, stored) in all {
             let BroadcastHeader { origin, mut stamp, .. } = stored.header;
@@ -423,8 +466,9 @@ impl Store {
         // Half of each limit, if the rest may still be on its way. For all origins together, that is not known.
         let factor = if is_arriving || record.progress.waits_until().is_some() { 2 } else { 1 };
         let fills_share = factor * record.count >= COUNT_MAX / SHARES
-            || factor * record.bytes + size_for(BODY_MAX) > BYTES_MAX / SHARES;
-        let is_full = 2 * self.all.len() >= COUNT_MAX || 2 * self.bytes >= BYTES_MAX;
+            || factor * record.retained.bytes + size_for(BODY_MAX) > BYTES_MAX / SHARES;
+        let is_full =
+            2 * self.all.len() >= COUNT_MAX || 2 * (self.retained.bytes + self.waiting_bytes) >= BYTES_MAX;
         if !fills_share && !is_full {
             unexplained.before_first = None;
         }

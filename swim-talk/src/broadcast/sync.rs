@@ -95,6 +95,7 @@ impl Broadcasts {
         let listed = sync.select(frontier, origins_per_datagram(cx));
         sync.next_round =
             if sync.passes > 0 { Some(cx.now + cx.node.config().gossip_interval) } else { None };
+        self.report_discarded(cx);
         let random = cx.node.random();
         if let Some(member) = cx.random_forwarder(random, |_| true) {
             send_frontier(

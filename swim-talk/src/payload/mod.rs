@@ -93,7 +93,7 @@ fn topic_of(header: &Header) -> TopicKey {
     const BROADCASTS: TopicKey = 1;
     const OTHERS: TopicKey = 0;
     match header {
-        Header::Broadcast(_) => BROADCASTS,
+        Header::Broadcast(_) | Header::Discarded { .. } => BROADCASTS,
         Header::StoreUpdate => STORE_TOPIC.raw(),
         _ => header.topic().unwrap_or(OTHERS),
     }

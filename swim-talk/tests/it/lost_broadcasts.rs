@@ -195,3 +195,15 @@ fn broadcasts_that_have_all_expired_during_a_partition_are_reported() {
         assert_eq!(members.read()[0], (before + after, 3), "{before} before, {after} after");
     }
 }
+
+#[test]
+fn broadcasts_in_a_stalled_session_are_not_given_up_for_those_that_another_member_has() {
+    let mut members = Members::new(0);
+    members.broadcast([BUSY]);
+    let (sender, reader) = (members.sender, members.reader);
+    members.cluster.network.set_kernel(sim::Kernel::Linux);
+    members.cluster.network.set_link(sender, reader, sim::Link { latency: ms(1_500)..=ms(1_500), loss: 0.0 });
+    members.broadcast([BUSY; 1_000]);
+    run(&mut members.cluster, ms(20_000));
+    assert_eq!(members.read()[0], (1_001, 0));
+}

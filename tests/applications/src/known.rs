@@ -4,7 +4,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::history::{Call, Inbox, Item, Message, Place, Reading, Write, seconds};
+use crate::history::{Call, Inbox, Place, Reading, Write, seconds};
 use crate::oracle::{Facts, Law, Subject, Violation};
 use crate::plan::Step;
 
@@ -19,10 +19,6 @@ pub struct Switch {
 
 /// Recognises the subject of a violation.
 enum Trigger {
-    /// It has to hold for as many messages as are unexplained.
-    Message(fn(&Facts<'_>, &Inbox, &Message) -> bool),
-    /// For two messages in the wrong order.
-    Pair(fn(&Facts<'_>, &Inbox, [&Message; 2]) -> bool),
     Write(fn(&Facts<'_>, &Write) -> bool),
     Call(fn(&Facts<'_>, &Call) -> bool),
     Reading(fn(&Facts<'_>, &Reading) -> bool),
@@ -37,14 +33,6 @@ impl Switch {
             return false;
         }
         match (&self.trigger, &violation.subject) {
-            (Trigger::Message(is), Subject::Messages { inbox, messages, unexplained, .. }) => {
-                let inbox = &history.inboxes[*inbox];
-                messages.iter().filter(|&&it| is(facts, inbox, &history.messages[it])).count() >= *unexplained
-            }
-            (Trigger::Pair(is), Subject::Messages { inbox, messages, .. }) => {
-                let pair = [messages[0], messages[1]].map(|message| &history.messages[message]);
-                is(facts, &history.inboxes[*inbox], pair)
-            }
             (Trigger::Write(is), Subject::Write { write, .. }) => is(facts, &history.writes[*write]),
             (Trigger::Call(is), Subject::Call(call)) => is(facts, &history.calls[*call]),
             (Trigger::Reading(is), Subject::Reading(reading)) => is(facts, &history.readings[*reading]),
@@ -53,62 +41,8 @@ impl Switch {
     }
 }
 
-/// Returns the messages that an inbox has delivered, and that the sender of `message` has begun after it.
-fn delivered_after<'a>(
-    facts: &'a Facts<'_>,
-    inbox: &'a Inbox,
-    message: &'a Message,
-) -> impl Iterator<Item = &'a Message> {
-    let delivered = inbox.items.iter().filter_map(|(_, item)| match item {
-        Item::Message(number, _) => Some(&facts.history.messages[*number]),
-        _ => None,
-    });
-    delivered.filter(|it| it.process == message.process && it.began > message.began)
-}
-
-/// Returns whether the leave of a process may have timed out.
-fn has_given_up(facts: &Facts<'_>, process: usize) -> bool {
-    // The end of `main` has no result, but its leave gives up after 4 s at the earliest.
-    let sender = facts.process(process);
-    let is_slow = sender.ending.zip(sender.ended).is_some_and(|(ending, ended)| ended - ending >= 4.0);
-    is_slow || facts.history.has_failed_leave(process)
-}
-
 /// The first switch that explains a violation counts, so the narrower ones come first.
 pub const SWITCHES: &[Switch] = &[
-    Switch {
-        name: "N6",
-        fault: "If a leave times out, broadcasts and messages from before the join that have reached no member are not reported as missed.",
-        laws: &[Law::Accounted],
-        trigger: Trigger::Message(|facts, _, message| {
-            (message.is_broadcast() || message.is_joining) && has_given_up(facts, message.process)
-        }),
-    },
-    Switch {
-        name: "N7",
-        fault: "A broadcast follows one of its sender's next run, if the member learns of it only afterwards.",
-        laws: &[Law::Order],
-        trigger: Trigger::Pair(|facts, inbox, [first, second]| {
-            // One that found no subscriber is sent when the next one joins.
-            let is_live =
-                inbox.opened < first.began.max(second.began) + facts.settle || first.known.is_empty();
-            // A replay of megabytes takes several fetches.
-            let is_long_replay =
-                inbox.subscription().is_some_and(|step| step.replay) && facts.history.bytes_broadcast() > 2e6;
-            first.is_broadcast() && first.process != second.process && (is_live || is_long_replay)
-        }),
-    },
-    Switch {
-        name: "N8",
-        fault: "The last broadcasts of a process cause no `Missed` if none of them is retained.",
-        laws: &[Law::Accounted],
-        trigger: Trigger::Message(|facts, inbox, message| {
-            let is_crowded = facts.history.bytes_sent() > 4e6 || facts.history.messages.len() > 1_000;
-            message.is_broadcast()
-                && is_crowded
-                && !delivered_after(facts, inbox, message).any(Message::is_broadcast)
-        }),
-    },
     Switch {
         name: "N9",
         fault: "A flush succeeds at once if the member writes the same channel again meanwhile.",
@@ -158,22 +92,6 @@ pub const SWITCHES: &[Switch] = &[
         }),
     },
     Switch {
-        name: "N22",
-        fault: "The first broadcasts of a process cause no `Missed` if they are not retained, and a later one arrives at once.",
-        laws: &[Law::Accounted],
-        trigger: Trigger::Message(|facts, inbox, message| {
-            let first = inbox.items.iter().find_map(|(at, item)| match item {
-                Item::Message(read, Some(_)) if facts.history.messages[*read].process == message.process => {
-                    Some((at, facts.history.messages[*read].began))
-                }
-                _ => None,
-            });
-            message.is_broadcast()
-                && !facts.is_retained(message)
-                && first.is_some_and(|(at, began)| message.began <= began && at - began < 1.0)
-        }),
-    },
-    Switch {
         name: "N23",
         fault: "`stores_ready` lacks the values of departed members if it fetches from a new member that is still receiving them.",
         laws: &[Law::Ready],
@@ -199,22 +117,6 @@ pub const SWITCHES: &[Switch] = &[
             let has_arrived =
                 later.any(|it| it.seen.len() > 1 && it.seen.values().all(|at| at - write.at < 10.0));
             has_arrived && crashed.any(|it| it.ended.is_some_and(|end| (end..end + 10.0).contains(&write.at)))
-        }),
-    },
-    Switch {
-        name: "N29",
-        fault: "Each gap among discarded broadcasts takes 12 s, so those of the next process overtake the ones behind it.",
-        laws: &[Law::Order],
-        trigger: Trigger::Pair(|facts, inbox, [first, second]| {
-            // The next process waits for as long as one gap takes, so only a second one lets it overtake.
-            let sender = facts.name(second.process);
-            let gaps = inbox.items.iter().filter(|(at, item)| {
-                matches!(item, Item::Missed { from, .. } if from == sender) && *at >= second.began + 12.0
-            });
-            second.is_broadcast()
-                && first.process > second.process
-                && !facts.is_retained(second)
-                && gaps.count() > 1
         }),
     },
 ];

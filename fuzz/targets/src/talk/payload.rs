@@ -19,7 +19,7 @@ const LAYOUTS: [&str; 30] = [
     "n",           // Cancel
     "tinuep",      // Gap
     "gT",          // Topics
-    "mennnntnp*",  // Broadcast
+    "mennnnntnp*", // Broadcast
     "menn",        // Fetch
     "bbmenmen",    // Frontier
     "myr>",        // Forward

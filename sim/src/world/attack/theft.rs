@@ -352,7 +352,7 @@ impl RogueNode {
         let ask = [&[talk::ASK, call], &topic[..], &[0xe8, 0x07], &[0; 6], &lie].concat();
         let forward = |message: &[u8]| [&[talk::FORWARD], &author.as_bytes()[..], &[1, 0], message].concat();
         let broadcast = |epoch| {
-            [&[talk::BROADCAST], &author.as_bytes()[..], &[epoch, 1, 0, 1, 0], &topic[..], &[1], &lie]
+            [&[talk::BROADCAST], &author.as_bytes()[..], &[epoch, 1, 0, 1, 0, 0], &topic[..], &[1], &lie]
                 .concat()
         };
         // No correct member forwards the last two.

@@ -182,6 +182,14 @@ fn has_left_in_time(facts: &Facts<'_>, number: usize) -> bool {
     sender.ended.zip(sender.ending).is_none_or(is_quick) || facts.confirmation_of(number).is_some()
 }
 
+/// Returns whether the leave of a process may have timed out.
+fn has_given_up(facts: &Facts<'_>, process: usize) -> bool {
+    // The end of `main` has no result, but its leave gives up after 4 s at the earliest.
+    let sender = facts.process(process);
+    let is_slow = sender.ending.zip(sender.ended).is_some_and(|(ending, ended)| ended - ending >= 4.0);
+    is_slow || facts.history.has_failed_leave(process)
+}
+
 /// The laws.
 impl Reading<'_> {
     fn judge_once(&self, verdict: &mut Verdict) {
@@ -226,6 +234,13 @@ impl Reading<'_> {
             });
         }
         owed.extend(early.into_iter().filter(|_| reported > 0));
+        // Manual: "That excludes broadcasts, and messages that still wait for the join."
+        owed.retain(|&number| {
+            let message = self.message(number);
+            let is_unreported =
+                (message.is_broadcast() || message.is_joining) && has_given_up(self.facts, message.process);
+            !is_unreported || self.facts.confirmation_of(number).is_some()
+        });
         if !owed.is_empty() {
             let lost: Vec<usize> = owed.iter().copied().filter(|it| !delivered.contains(it)).collect();
             // The manual promises no count for broadcasts, which may be on topics that the member has never seen.
@@ -331,6 +346,18 @@ impl Reading<'_> {
         }
     }
 
+    /// Returns whether the member can have learned of a broadcast only after it had delivered one of another process.
+    fn may_learn_late(&self, first: &Message, second: &Message) -> bool {
+        // Manual: "A member that learns of one only afterwards delivers it late."
+        // One that found no subscriber is sent when the next one joins.
+        let is_live =
+            self.inbox.opened < first.began.max(second.began) + self.facts.settle || first.known.is_empty();
+        // A replay of megabytes takes several fetches.
+        let is_long_replay = self.inbox.subscription().is_some_and(|step| step.replay)
+            && self.facts.history.bytes_broadcast() > 2e6;
+        first.is_broadcast() && first.process != second.process && (is_live || is_long_replay)
+    }
+
     fn judge_order(&self, sender: &str, verdict: &mut Verdict) {
         let facts = self.facts;
         let coalesces = self.inbox.subscription().is_some_and(|step| step.coalesce);
@@ -344,6 +371,9 @@ impl Reading<'_> {
             // Manual: "Broadcasts and calls are not ordered relative to `tell` and `publish`."
             let series = (message.is_broadcast(), coalesces.then_some(&message.topic));
             let Some((earlier, earlier_stamp)) = last.insert(series, (number, stamp)) else { continue };
+            if self.may_learn_late(self.message(earlier), message) {
+                continue;
+            }
             // Two tasks have no order while both wait.
             let is_overtaken = number < earlier
                 && message.accepted().is_some_and(|at| {
