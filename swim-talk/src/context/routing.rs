@@ -32,15 +32,8 @@ impl Context {
         usize::from(self.node.config().datagram_limit).saturating_sub(RESERVED)
     }
 
-    /// Sends encoded entries in as few datagrams as they fit.
-    pub(crate) fn send_datagrams(&mut self, to: MemberId, header: Header, entries: Vec<Vec<u8>>) {
-        let (room, mut entries) = (self.datagram_room(), entries.into_iter().peekable());
-        while let Some(mut body) = entries.next() {
-            while let Some(entry) = entries.next_if(|entry| body.len() + entry.len() <= room) {
-                body.extend(entry);
-            }
-            self.node.send_payload(to, &Payload::new(header, body.into()).encode());
-        }
+    pub(crate) fn send_echo(&mut self, to: MemberId, is_response: bool) {
+        self.node.send_payload(to, &Payload::new(Header::Echo { is_response }, bytes::Bytes::new()).encode());
     }
 
     /// Queues a message for a member.

@@ -11,8 +11,8 @@
 //! A member that takes a connection and closes it is *busy*. Relays would only add to its load, so its diallers back off instead, and
 //! try relays only after 10 s: a middlebox can look the same.
 //!
-//! A handshake that stops can mean a busy member or a path that has just failed. A second dial tells them apart: if that is not even
-//! connected, the first one is given up.
+//! A handshake that stops can mean a busy member or a path that has just failed. A datagram tells them apart: relays
+//! are tried only if the member responds to that, and still not to the handshake.
 
 use core::time::Duration;
 

@@ -52,6 +52,7 @@ pub(super) struct Link<W> {
     pub(super) used: Instant,
     /// Set once a packet has arrived or was confirmed.
     pub(super) has_carried: bool,
+    pub(super) doubt: Doubt,
     /// Cleared while it has to write the [flow control](super::flow_control) before its next ack.
     pub(super) has_current_flow: bool,
     pub(super) pulse: Pulse,
@@ -131,6 +132,7 @@ impl<W> Link<W> {
             opened: now,
             used: now,
             has_carried: false,
+            doubt: Doubt::None,
             has_current_flow: lane == Lane::Quick,
             pulse: Pulse::default(),
             acks: Acks::default(),
@@ -209,6 +211,17 @@ impl Pulse {
     pub(super) fn last_input(&self) -> Instant {
         self.last_input
     }
+}
+
+/// What is known of a member whose handshake has stopped.
+#[derive(Clone, Copy, PartialEq, Eq)]
+#[cfg_attr(test, derive(Hash))]
+pub(super) enum Doubt {
+    None,
+    /// It was sent a datagram, and a response is prompt until this time.
+    Asked(Instant),
+    /// It has responded promptly, so it is not too busy for the handshake.
+    Responsive,
 }
 
 /// What a link has received since its last ack.

@@ -125,6 +125,8 @@ budgets!(Links {
 
 /// What the other parts must learn of a session.
 pub(crate) enum LinkEvent {
+    /// A handshake has stopped. If its member responds to a datagram, call [`Links::on_responsive`].
+    Doubted(MemberId),
     /// A request, or a message for a forwarder, was removed from its queue, because another member may take it sooner.
     Unsent(MemberId, Payload),
     /// The last link of a lane has ended. Calls that wait need [another one](Links::connect), to learn whether the member runs.

@@ -10,7 +10,7 @@ use swim_core::{Addr, Instant, MemberId, State, StreamId};
 use super::dial::{DIAL_TIMEOUT, REDIAL_DELAY, Search};
 use super::flow_control::PeerFlow;
 use super::lanes::{Lane, LaneKey, Need};
-use super::link::{Link, LinkState, Pulse, Route};
+use super::link::{Doubt, Link, LinkState, Pulse, Route};
 use super::peers::Peer;
 use super::send::Command;
 use super::session::Meeting;
@@ -21,10 +21,8 @@ use crate::version::VERSION;
 
 /// Maximum time until a member that was reached accepts the link. It may have many others to accept first.
 const ACCEPT_TIMEOUT: Duration = Duration::from_secs(10);
-/// Time after which a handshake that has stopped is checked by a second dial, and the time for that to connect. Both get four round
-/// trips more.
-const CHECK_AFTER: Duration = Duration::from_millis(800);
-const CHECK_TIMEOUT: Duration = Duration::from_millis(400);
+/// Time after which a handshake has stopped, besides four round trips.
+const STOPPED_AFTER: Duration = Duration::from_millis(800);
 /// Number of relays that a lane tries in one round.
 const RELAYS_AT_ONCE: usize = 3;
 /// Interval at which a lane with a tunnel tries a direct dial. A tunnel that outlasts its cause would fail with its relay.
@@ -81,6 +79,17 @@ impl<T: Transport> Links<T> {
         match self.lanes.carrier((to, lane)) {
             Some(stream) => self.probe(stream),
             None => self.connect(cx, to, lane, Need::DirectLink),
+        }
+    }
+
+    /// Handles the response to a [`LinkEvent::Doubted`].
+    pub(crate) fn on_responsive(&mut self, now: Instant, member: MemberId) {
+        for lane in Lane::ALL {
+            for stream in self
+                .streams_of((member, lane), |link| matches!(link.doubt, Doubt::Asked(until) if now <= until))
+            {
+                self.links.entry(stream).and_modify(|link| link.doubt = Doubt::Responsive);
+            }
         }
     }
 
@@ -154,14 +163,20 @@ impl<T: Transport> Links<T> {
         let (member, now) = (key.0, cx.now);
         let round_trip = cx.node.round_trip(member).unwrap_or_default();
         let direct = self.streams_of(key, |link| link.is_direct() && link.state.is_opening());
-        let answered = direct
-            .iter()
-            .filter_map(|stream| self.links.get(stream))
-            .find(|link| link.state != LinkState::Dialing);
         // The member's system has responded, so it may only be busy.
-        let is_answered = answered.is_some();
-        let needs_check = direct.len() == 1
-            && answered.is_some_and(|link| link.unused(now) >= CHECK_AFTER + 4 * round_trip);
+        let mut is_answered = false;
+        for stream in &direct {
+            let Some(link) = self.links.get_mut(stream).filter(|link| link.state != LinkState::Dialing)
+            else {
+                continue;
+            };
+            let has_stopped = link.unused(now) >= STOPPED_AFTER + 4 * round_trip;
+            if has_stopped && link.doubt == Doubt::None {
+                link.doubt = Doubt::Asked(now + REDIAL_DELAY + 2 * round_trip);
+                self.events.push_back(LinkEvent::Doubted(member));
+            }
+            is_answered |= !(has_stopped && link.doubt == Doubt::Responsive);
+        }
         let Some(lane) = self.lanes.get_mut(key) else { return };
         let Some(search) = &mut lane.search else { return violated!("only a search has rounds") };
         let round = search.round(now, round_trip, || cx.node.random());
@@ -187,7 +202,6 @@ impl<T: Transport> Links<T> {
                 return self.wait_in_line(now, key);
             }
             Some(timeout) if direct.is_empty() => self.dial(cx, key, Route::Direct, timeout),
-            Some(_) if needs_check => self.dial(cx, key, Route::Direct, CHECK_TIMEOUT + 4 * round_trip),
             _ => {}
         }
         if let Some(lane) = self.lanes.get_mut(key).filter(|_| need == Need::DirectLink) {
@@ -251,13 +265,6 @@ impl<T: Transport> Links<T> {
             Some(search) => search.on_refused(cx.now, cx.node.random()),
             None => {}
         }
-        if state == LinkState::Dialing {
-            // It was a check, so the path of the other dial has failed.
-            for stream in self.streams_of(key, |link| link.is_direct() && link.state.is_opening()) {
-                self.abort(cx, stream);
-            }
-            self.search_of(key).into_iter().for_each(Search::on_unreached);
-        }
     }
 
     /// Handles a dial that the member's system has accepted.
@@ -266,15 +273,6 @@ impl<T: Transport> Links<T> {
             return;
         };
         (link.state, link.used) = (LinkState::Connected, cx.now);
-        let (key, is_direct) = (link.key(), link.is_direct());
-        if is_direct
-            && self
-                .links_of(key)
-                .any(|(other, link)| other != stream && link.is_direct() && link.state.is_opening())
-        {
-            // It was a check, and would only wait behind the other dial.
-            self.abort(cx, stream);
-        }
     }
 
     pub(super) fn on_opening_deadline(&mut self, cx: &mut LinkContext<'_, T>, stream: StreamId) {
@@ -337,14 +335,16 @@ impl<T: Transport> Links<T> {
         let (key, now) = (link.key(), cx.now);
         // Rule "repeated only to the same end": another process must not meet an end that is about to be replaced.
         let flight = self.peers.get(key.0).and_then(|peer| peer.session.flight);
-        if flight.is_some_and(|flight| flight.epoch != link.wire.epoch()) {
+        if link.wire.peer() == key.0 && flight.is_some_and(|flight| flight.epoch != link.wire.epoch()) {
             return self.renew(cx, key.0);
         }
         let is_as_good = |other: &Link<T::Wire>| other.is_direct() || !link.is_direct();
         // Rule "replaced only by a working link": the old one makes progress again. Or another dial was faster.
         let is_redundant = self.links_of(key).any(|(other_stream, other)| match other.state {
             _ if other.wire.peer() != key.0 || !is_as_good(other) => false,
-            LinkState::Greeting | LinkState::Requested => other.unused(now) < DIAL_TIMEOUT,
+            LinkState::Greeting | LinkState::Requested => {
+                other.doubt != Doubt::Responsive && other.unused(now) < DIAL_TIMEOUT
+            }
             _ => self.lanes.carrier(key) == Some(other_stream) && !self.is_stalled(cx, key),
         });
         if is_redundant {
@@ -352,6 +352,9 @@ impl<T: Transport> Links<T> {
         }
         if let Some(link) = self.links.get_mut(&stream) {
             (link.state, link.used) = (LinkState::Greeting, now);
+            if link.doubt == Doubt::Responsive {
+                link.doubt = Doubt::None;
+            }
         }
         self.schedule_write(stream);
     }

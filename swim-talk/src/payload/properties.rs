@@ -29,7 +29,7 @@ fn bytes(rng: &mut Rng, max: u64) -> Bytes {
 }
 
 /// Returns each header except for `Forward`, with these values in its fields.
-fn headers(topic: u64, call: u32, large: u64, small: u8, flag: bool) -> [Header; 29] {
+fn headers(topic: u64, call: u32, large: u64, small: u8, flag: bool) -> [Header; 30] {
     let (load, register, medium) = (small, small, u16::from(small) * 257);
     let epoch = large.min(Epoch::MAX.get());
     let origin = Origin::new(PEER, epoch);
@@ -85,7 +85,8 @@ fn headers(topic: u64, call: u32, large: u64, small: u8, flag: bool) -> [Header;
         Header::Decline { topic },
         Header::WantLink { lane: small },
         Header::Discarded { origin, first: large, last: large },
-        Header::Farewell,
+        Header::Farewell { id: large },
+        Header::Echo { is_response: flag },
     ]
 }
 
@@ -170,7 +171,7 @@ fn headers_keep_their_encoding() {
         02 04 01 03; 03 04; 04 04; 05 04; 06 0102030405060708 00 04 04 05; 07 03; \
         08 0909090909090909 05 05 8306 05 04 04 0102030405060708 05; 09 0909090909090909 05 05 05; 0a 01 00; 0c 04 05; \
         0d 04 04 01 03; 0e 04 04 03; 0f; 10; 11 03 05; 12 04; 13 0102030405060708; 14 03 05 05; 15 01; 16; 17 04; 18 04; \
-        19 0102030405060708 8306 8306; 1a 0102030405060708; 1b 03; 1c 0909090909090909 05 05 05; 1d";
+        19 0102030405060708 8306 8306; 1a 0102030405060708; 1b 03; 1c 0909090909090909 05 05 05; 1d 05; 1e 01";
     let hex = |header| {
         postcard::to_vec(&header)
             .unwrap()

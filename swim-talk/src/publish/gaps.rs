@@ -178,7 +178,8 @@ impl Publisher {
                 );
             }
             entries.truncate(GAPS_MAX);
-            cx.send_datagrams(member, Header::Farewell, entries);
+            self.farewells.add(cx, member, entries);
         }
+        self.send_farewells(cx);
     }
 }

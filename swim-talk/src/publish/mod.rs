@@ -21,6 +21,7 @@ use bytes::Bytes;
 use swim_core::{Instant, MemberId};
 
 use self::batch::Batch;
+use self::farewells::Farewells;
 use self::gaps::Gaps;
 use crate::context::{Context, Ready, Reminder};
 use crate::deadline::earliest;
@@ -37,6 +38,7 @@ use crate::subscriptions::{Receiver, Stream};
 use crate::topic::{TopicId, TopicKey};
 
 mod batch;
+mod farewells;
 mod gaps;
 
 /// Delay before a message or a gap that did not fit a queue is tried again.
@@ -47,6 +49,7 @@ const WARN_AFTER: Duration = Duration::from_secs(5);
 #[derive(Default)]
 pub(crate) struct Publisher {
     gaps: Gaps,
+    farewells: Farewells,
     /// Topics and numbers for `poll_ready`, of programs that wait for room.
     waiting: Vec<(TopicKey, u64)>,
     retry: Option<Instant>,
@@ -58,7 +61,7 @@ pub(crate) struct Publisher {
 }
 
 // `gaps` has the departed members that may return.
-budgets!(Publisher { returns: [waiting, retry], stays: [gaps, delays, batch, run] });
+budgets!(Publisher { returns: [waiting, retry], stays: [gaps, farewells, delays, batch, run] });
 
 /// A message of the program.
 #[derive(Clone, Copy)]
@@ -314,6 +317,7 @@ impl Publisher {
         if self.retry.take_if(|at| *at <= cx.now).is_some() {
             self.wake_all(cx);
             self.send_gaps(cx);
+            self.send_farewells(cx);
         }
     }
 

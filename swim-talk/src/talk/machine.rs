@@ -147,7 +147,8 @@ impl Talk {
                 cx.connect(member, Lane::Quick, Need::Link);
             }
             LinkEvent::Detached(..) | LinkEvent::Restarted(_) => {}
-            LinkEvent::Undialable(member, lane) => cx.request_link(member, lane),
+            LinkEvent::Doubted(member) => cx.send_echo(member, false),
+LinkEvent::Undialable(member, lane) => cx.request_link(member, lane),
             LinkEvent::Unreachable(member, lane) => calls.give_up(cx, member, Some(lane)),
             LinkEvent::Gone(member) => {
                 for call in
@@ -249,10 +250,11 @@ LinkEvent::Crowded => cx.remind(Reminder::Crowded, cx.id, |cx| {
             }
             Header::Lock => locks.iter_mut().for_each(|locks| locks.on_message(cx, from, &received.body)),
             Header::SchemaMismatch { topic } => cx.on_schema_mismatch(from, topic, &received.body),
-            // Datagrams bring the first three, and the links have handled the others.
+            // Datagrams bring the first four, and the links have handled the others.
             Header::Offers { .. }
             | Header::Restarts
-            | Header::Farewell
+            | Header::Farewell { .. }
+            | Header::Echo { .. }
             | Header::Schema { .. }
             | Header::Forward { .. } => {}
         }
@@ -334,9 +336,13 @@ impl Machine for Talk {
                 Some(received @ Received { header: Header::Frontier { .. }, .. }) => {
                     self.broadcasts.on_datagram(&mut self.cx, &received);
                 }
-                Some(Received { header: Header::Farewell, body, .. }) => {
-                    self.cx.links.on_farewell(from, &body);
+                Some(Received { header: Header::Farewell { id }, body, .. }) => {
+                    self.publisher.on_farewell(&mut self.cx, from, id, &body);
                 }
+                Some(Received { header: Header::Echo { is_response: true }, .. }) => {
+                    self.cx.links.on_responsive(now, from)
+                }
+                Some(Received { header: Header::Echo { .. }, .. }) => self.cx.send_echo(from, true),
                 Some(received) => self.on_topics(&received),
                 None => {}
             }

@@ -52,7 +52,7 @@
 //! # State of one operation
 //!
 //! These end with their call or flush: `Call::lost`, `Call::parts`, `AnyMember::tried`, `Owner::tried`, `Filter::among`,
-//! `Group::among`, `Group::except`, `OpenCall::owners`, `Response::updates`.
+//! `Group::among`, `Group::except`, `OpenCall::owners`, `Response::updates`. `Farewells::unsent` ends with the leave.
 //!
 //! These end with one input: `Calls::offers`, `Copies::changes`, `Comparison::wanted`, `Comparison::ahead`, `Review::unconfirmed`,
 //! `Step::verdicts`, `Changed::runs`, `Forwarding::receivers`, `Plan::routes`.

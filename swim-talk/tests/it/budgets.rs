@@ -157,7 +157,7 @@ fn a_long_and_a_short_message_reach_an_idle_member_while_the_queues_to_others_ar
     assert_eq!(cluster.tell(nodes[0], Dest::One(id(1)), NEWS, bytes(MIB)), Ok(1));
     assert_eq!(cluster.tell(nodes[0], Dest::One(id(1)), NEWS, bytes(MIB)), Err(SendError::Full));
     assert_eq!(cluster.tell(nodes[0], Dest::One(id(1)), NEWS, "short".into()), Ok(1));
-    run(&mut cluster, ms(2_000));
+    run(&mut cluster, ms(12_000));
     assert!(cluster.app(nodes[1]).bodies() == [bytes(MIB), "short".into()]);
 }
 

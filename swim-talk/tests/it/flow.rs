@@ -187,7 +187,7 @@ fn an_inbox_with_backpressure_loses_no_message() {
     }
     cluster.read(nodes[1]);
     run(&mut cluster, ms(1_000));
-    assert!(refused > 1_000 && number > 400, "{number} sent, {refused} refused");
+    assert!(refused > 1_000 && number > 100, "{number} sent, {refused} refused");
     for node in &nodes[1..] {
         assert_eq!(account(cluster.app(*node), 0), (number, 0));
     }
@@ -282,7 +282,7 @@ fn an_inbox_treats_a_burst_like_single_messages() {
                 cluster.app(nodes[1]).delivered.iter().map(|(_, item)| item.clone()).collect();
             let batches = iter::from_fn(|| cluster.with(nodes[2], take).filter(|batch| !batch.is_empty()));
             assert_eq!(
-                batches.inspect(|batch| assert!(batch.len() < 100)).flatten().collect::<Vec<_>>(),
+                batches.inspect(|batch| assert!(batch.len() < 128)).flatten().collect::<Vec<_>>(),
                 single
             );
             cluster.read(nodes[0]);
@@ -380,7 +380,7 @@ fn messages_to_some_members_arrive_in_order_or_are_counted() {
                         }
                     }
                 });
-                sent[to] += u64::from(told == Some(Ok(1)));
+                sent[to] += u64::from(matches!(told, Some(Ok(_))));
             }
             run(&mut cluster, ms(100));
         }

@@ -395,7 +395,7 @@ fn a_told_message_runs_a_handler_and_a_published_one_only_on_request() {
         let mut queue = Queue::new(seed, 2, 0, 0);
         queue.serve(1, options.tells_as_requests());
         queue.run(2_000);
-        let (mut told, mut published) = (0, 0);
+        let mut told = 0;
         for _ in 0..100 {
             let job = Bytes::copy_from_slice(&rng.scaled(1..=20_000).to_be_bytes());
             let to =
@@ -405,8 +405,9 @@ fn a_told_message_runs_a_handler_and_a_published_one_only_on_request() {
                 Some(to) => app.talk.tell(now, to, JOBS, job),
                 None => app.talk.publish(now, JOBS, "", job),
             });
-            assert_eq!(sent, Some(Ok(1)));
-            *(if to.is_some() || runs_published { &mut told } else { &mut published }) += 1;
+            let runs = to.is_some() || runs_published;
+            assert_eq!(sent, Some(Ok(runs.into())));
+            told += usize::from(runs);
             // Otherwise the next one may follow in a burst.
             if rng.chance(0.2) {
                 queue.run(rng.below(20));
@@ -414,10 +415,7 @@ fn a_told_message_runs_a_handler_and_a_published_one_only_on_request() {
         }
         queue.run(5_000);
         let worker = queue.cluster.app(queue.nodes[1]);
-        assert_eq!(
-            (worker.served as usize, worker.bodies().len(), worker.delivered.len()),
-            (told, published, published)
-        );
+        assert_eq!((worker.served as usize, worker.delivered.len()), (told, 0));
     });
 }
 

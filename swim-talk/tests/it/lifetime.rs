@@ -152,13 +152,13 @@ fn readers_behind_a_forwarder_count_the_messages_that_a_leave_has_cut() {
 }
 
 #[depth::large_test]
-fn a_leave_that_is_cut_short_tells_256_readers() {
+fn a_leave_that_is_cut_short_tells_hundreds_of_readers() {
     let (mut cluster, nodes, _) = cluster(4, 260);
     cluster.network.set_stream_bandwidth(Some(50_000));
-    cluster.tell(nodes[0], Dest::All, NEWS, body(200_000)).unwrap();
-    assert!(leave(&mut cluster, nodes[0], Some(ms(500))).1.is_some());
+    assert_eq!(cluster.tell(nodes[0], Dest::All, NEWS, body(200_000)), Ok(259));
+    assert_eq!(leave(&mut cluster, nodes[0], Some(ms(500))).1.unwrap().count(), 259);
     run(&mut cluster, ms(5_000));
-    assert_eq!(nodes[1..].iter().filter(|&&reader| missed(cluster.app(reader)) == 1).count(), 256);
+    assert_eq!(nodes[1..].iter().filter(|&&reader| missed(cluster.app(reader)) == 1).count(), 259);
 }
 
 #[test]

@@ -23,7 +23,7 @@ fn time_to_all(cluster: &mut Cluster<App>, nodes: &[NodeId], send: impl FnOnce(&
 
 // 100 members suffice: the unit tests of `routing` show the same number of hops for 1 500.
 #[depth::large_test]
-fn a_message_reaches_100_members_in_two_hops() {
+fn a_broadcast_reaches_100_members_in_two_hops_and_a_message_in_one() {
     let (mut cluster, nodes, _) = cluster(61, 100);
     cluster.network.set_links(Link { latency: ms(10)..=ms(10), loss: 0.0 });
     let broadcast = |app: &mut App, now| {
@@ -31,11 +31,11 @@ fn a_message_reaches_100_members_in_two_hops() {
     };
     time_to_all(&mut cluster, &nodes, broadcast);
     assert_eq!(time_to_all(&mut cluster, &nodes, broadcast), 20);
+    let links = cluster.app(nodes[0]).talk.stats().links_opened;
+    assert!(links <= 40, "{links} links");
     let tell = |app: &mut App, now| assert_eq!(app.talk.tell(now, Dest::All, NEWS, "told".into()), Ok(99));
     time_to_all(&mut cluster, &nodes, tell);
-    assert_eq!(time_to_all(&mut cluster, &nodes, tell), 20);
-    let links = cluster.app(nodes[0]).talk.stats().links_opened;
-    assert!(links <= 80, "{links} links on two lanes");
+    assert_eq!(time_to_all(&mut cluster, &nodes, tell), 10);
     for node in &nodes[1..] {
         assert_eq!(cluster.app(*node).bodies(), ["news", "news", "told", "told"]);
     }

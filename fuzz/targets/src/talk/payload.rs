@@ -10,7 +10,7 @@ use super::network::{EPOCH_BASE, Network, identity};
 use super::program::{MEMBER_IDS, TOPICS, TYPED};
 
 /// The fields of each kind of message; see [`write_field`].
-const LAYOUTS: [&str; 30] = [
+const LAYOUTS: [&str; 31] = [
     "tiv",         // Tell
     "ntnbbbblxp*", // Ask
     "cby*",        // Response
@@ -40,7 +40,8 @@ const LAYOUTS: [&str; 30] = [
     "t",           // Decline
     "g",           // WantLink
     "menn",        // Discarded
-    "ff",          // Farewell
+    "nff",         // Farewell
+    "b",           // Echo
 ];
 const GAP: u8 = 6;
 const BROADCAST: u8 = 8;

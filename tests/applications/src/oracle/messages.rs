@@ -239,7 +239,9 @@ impl Reading<'_> {
             let message = self.message(number);
             let is_unreported =
                 (message.is_broadcast() || message.is_joining) && has_given_up(self.facts, message.process);
-            !is_unreported || self.facts.confirmation_of(number).is_some()
+            // Manual: "`Missed` counts only messages whose publisher knew the subscriber."
+            let is_unknown = message.is_broadcast() && !self.facts.is_retained(message) && message.is_joining;
+            !is_unknown && (!is_unreported || self.facts.confirmation_of(number).is_some())
         });
         if !owed.is_empty() {
             let lost: Vec<usize> = owed.iter().copied().filter(|it| !delivered.contains(it)).collect();
