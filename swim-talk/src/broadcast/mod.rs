@@ -21,7 +21,7 @@ mod sync;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
-use swim_core::{Instant, MemberId};
+use swim_core::{Instant, MemberId, State};
 
 use self::absent::Absent;
 use self::losses::{BeforeFirst, Circumstances};
@@ -41,6 +41,8 @@ use crate::topic::TopicId;
 
 /// Maximum length of a body, in bytes. Small, because every member stores it for ten minutes.
 const BODY_MAX: usize = 64 * 1024;
+/// Number of bytes that a queued one takes besides its body, with the ids of 400 further receivers.
+const OVERHEAD_MAX: usize = 4 << 10;
 
 pub(crate) struct Broadcasts {
     store: Store,
@@ -89,6 +91,12 @@ impl Broadcasts {
         let origin = local_origin(cx);
         // It would evict one that no other member has.
         if cx.is_joining() && !self.store.has_room(origin, body.len()) {
+            return Err(SendError::Full);
+        }
+        // Beyond a queue, a burst would not be retained either. A suspected member fetches what it can.
+        let lacking = cx.links.lacking_room_for_broadcast(cx.now, OVERHEAD_MAX + body.len());
+        if lacking.into_iter().any(|id| cx.node.member_by_id(id).is_some_and(|it| it.state() == State::Alive))
+        {
             return Err(SendError::Full);
         }
         let header = self.numbering.next(cx.now, origin, topic.raw());

@@ -23,14 +23,16 @@ use core::time::Duration;
 use swim_codec::FlowControl;
 use swim_core::{Instant, MemberId};
 
+use super::flow::Queued;
 use super::in_flight::Tally;
-use super::lanes::Lane;
+use super::lanes::{Lane, LaneKey};
 use super::session::Session;
 use super::transport::Transport;
 use super::{LinkEvent, Links};
 use crate::config::{TalkConfig, WINDOW, WINDOW_MAX, WINDOW_MIN};
+use crate::header::Header;
 use crate::loss_cause::LossCause;
-use crate::payload::Cargo;
+use crate::payload::{BROADCASTS, Cargo};
 use crate::subscriptions::Stream;
 use crate::topic::{TopicId, TopicKey};
 
@@ -207,24 +209,36 @@ impl<T: Transport> Links<T> {
         if fits && !is_paused {
             return Room::Free;
         }
-        let has_work = self.has_work(key);
-        // The time in line is not the member's fault.
-        let silence = self
-            .lanes
-            .get_mut(key)
-            .filter(|_| has_work)
-            .map(|lane| lane.in_line_since.unwrap_or(now).since(*lane.silent_since.get_or_insert(now)));
+        let is_silent = self.is_silent(now, key);
         if let Some(stream) = self.lanes.carrier(key).filter(|_| is_paused)
             && self.links.get(&stream).is_some_and(|link| link.pulse.is_quiet(now, PROBE_AFTER))
         {
             self.probe(stream);
         }
-        match silence.is_some_and(|silence| silence >= SILENCE_MAX) {
+        match is_silent {
             true if fits => Room::Free,
             true => Room::CutOff,
             false if is_paused => Room::Paused,
             false => Room::QueueFull,
         }
+    }
+
+    /// Returns the members whose queues are too full of broadcasts for another one of this size, except for silent ones.
+    pub(crate) fn lacking_room_for_broadcast(&mut self, now: Instant, size: usize) -> Vec<MemberId> {
+        let is_broadcast = |it: &Queued| matches!(it.payload.header, Header::Broadcast(_));
+        let full = self.lanes.iter().filter(|&(key, lane)| {
+            !self.lanes.has_room(key, BROADCASTS, size) && lane.queue.messages().any(is_broadcast)
+        });
+        let full: Vec<LaneKey> = full.map(|(key, _)| key).collect();
+        full.into_iter().filter(|&key| !self.is_silent(now, key)).map(|(member, _)| member).collect()
+    }
+
+    /// Records that a sender lacks room. Returns whether no byte has come from the member for so long that none should wait.
+    fn is_silent(&mut self, now: Instant, key: LaneKey) -> bool {
+        let has_work = self.has_work(key);
+        let Some(lane) = self.lanes.get_mut(key).filter(|_| has_work) else { return false };
+        // The time in line is not the member's fault.
+        lane.in_line_since.unwrap_or(now).since(*lane.silent_since.get_or_insert(now)) >= SILENCE_MAX
     }
 
     /// Returns the members that have paused a topic of this one.

@@ -87,10 +87,11 @@ impl Cargo {
     }
 }
 
+/// The topic under which all broadcasts are queued, so that they keep their order.
+pub(crate) const BROADCASTS: TopicKey = 1;
+
 /// Returns the topic under which a message is queued. That of a reply is [set by its sender](Payload::on_topic).
 fn topic_of(header: &Header) -> TopicKey {
-    /// Broadcasts keep their order across topics.
-    const BROADCASTS: TopicKey = 1;
     const OTHERS: TopicKey = 0;
     match header {
         Header::Broadcast(_) | Header::Discarded { .. } => BROADCASTS,

@@ -490,8 +490,8 @@ impl Talk {
     ///
     /// # Errors
     ///
-    /// [`SendError::TooLong`] for more than 64 KiB, [`SendError::Full`] once 256 broadcasts or 1 MiB wait for the join, and
-    /// [`SendError::Leaving`].
+    /// [`SendError::TooLong`] for more than 64 KiB, [`SendError::Leaving`], and [`SendError::Full`] while broadcasts fill the send
+    /// queue to a member, or once 256 of them or 1 MiB wait for the join. No member receives it then.
     pub fn broadcast(&mut self, now: Instant, topic: TopicId, body: Bytes) -> Result<Stamp, SendError> {
         self.broadcast_named(now, topic, "", body)
     }

@@ -207,3 +207,19 @@ fn broadcasts_in_a_stalled_session_are_not_given_up_for_those_that_another_membe
     run(&mut members.cluster, ms(20_000));
     assert_eq!(members.read()[0], (1_001, 0));
 }
+
+#[test]
+fn a_burst_of_broadcasts_is_refused_where_it_would_be_lost() {
+    let mut members = Members::new(0);
+    let (body, mut sent) = (Bytes::from(vec![0; 60_000]), 0);
+    for _ in 0..2 {
+        let burst = |app: &mut App, now| {
+            (0..100).take_while(|_| app.talk.broadcast(now, BUSY, body.clone()).is_ok()).count()
+        };
+        let count = members.cluster.with(members.sender, burst).unwrap();
+        assert!((60..75).contains(&count), "{count}");
+        sent += count as u64;
+        assert_eq!(crate::lifetime::flush(&mut members.cluster, members.sender, ms(5_000)).1, Ok(()));
+    }
+    assert_eq!(members.read()[0], (sent, 0));
+}

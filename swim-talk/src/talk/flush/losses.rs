@@ -167,9 +167,11 @@ impl Losses {
     }
 }
 
-/// Returns whether a member leaves or has left, so that it expects nothing. Its next process may have called already.
+/// Returns whether another member leaves or has left, so that it expects nothing. Its next process may have called already.
 pub(super) fn is_excused(cx: &Context, member: MemberId) -> bool {
-    cx.node
-        .member_by_id(member)
-        .is_some_and(|it| is_leaving(&it) && cx.latest_epoch_of(member) == Some(it.epoch()))
+    member != cx.id
+        && cx
+            .node
+            .member_by_id(member)
+            .is_some_and(|it| is_leaving(&it) && cx.latest_epoch_of(member) == Some(it.epoch()))
 }
