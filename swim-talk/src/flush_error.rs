@@ -38,6 +38,8 @@ pub struct Unconfirmed {
     pub name: Option<Name>,
     /// Number of messages, requests, responses and broadcasts.
     pub messages: u64,
+    /// How many of them are given up, so that no later flush waits for them or reports them.
+    pub lost: u64,
     /// Whether it lacks the last change of the key-values.
     pub lacks_store: bool,
     /// Whether it may not know a subscription or service of this member yet.
@@ -111,6 +113,13 @@ impl fmt::Display for FlushError {
             }
             None if self.channels == 0 && self.members.iter().all(|member| member.has_failed) => {
                 f.write_str("what a member has not received when it fails is lost")
+            }
+            None if self.members.iter().any(|member| member.lost > 0) => {
+                let lost = Messages(self.members.iter().map(|member| member.lost).sum());
+                write!(
+                    f,
+                    "more time does not help for {lost}, which no later flush reports; the log names the cause"
+                )
             }
             None => f.write_str("check the receivers, allow more time, or send more slowly"),
         }

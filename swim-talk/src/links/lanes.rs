@@ -238,6 +238,20 @@ impl Lanes {
         self.update(key, |queue| queue.take_where(matches)).unwrap_or_default()
     }
 
+    /// Removes and returns the messages of a stream that match, except for one that is partly sent.
+    pub(crate) fn take_unsent(
+        &mut self,
+        to: MemberId,
+        stream: Stream,
+        matches: impl Fn(&Payload) -> bool,
+    ) -> Vec<Payload> {
+        let mut taken = Vec::new();
+        self.update((to, Lane::Bulk), |queue| {
+            queue.stream_mut(stream).take_unsent(|it| matches(&it.payload), &mut taken)
+        });
+        taken.into_iter().map(|queued| queued.payload).collect()
+    }
+
     /// Removes and returns all messages of a lane.
     pub(super) fn take_all(&mut self, key: LaneKey) -> Vec<Queued> {
         self.update(key, |queue| core::mem::take(queue).into_messages()).unwrap_or_default()

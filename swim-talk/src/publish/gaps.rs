@@ -121,6 +121,30 @@ impl Publisher {
         }
     }
 
+    /// Makes room in the stream of a topic, by giving up the queued messages for which no sender waits. So the latest one arrives.
+    /// Returns `None` if there are none.
+    pub(super) fn displace(&mut self, cx: &mut Context, member: MemberId, topic: &TopicId) -> Option<Stream> {
+        cx.sort_streams(member);
+        let table = cx.subscriptions.table(&cx.node, member);
+        let stream = table.stream_of(topic);
+        let drops = |payload: &Payload| {
+            payload.subject.as_ref().and_then(|it| table.find(&it.topic)).is_some_and(|it| !it.usage.waits)
+        };
+        let displaced = cx.links.lanes.take_unsent(member, stream, drops);
+        self.give_up_unsent(cx, member, &displaced, LossCause::QueueFull);
+        (!displaced.is_empty()).then_some(stream)
+    }
+
+    /// Replaces messages by gaps, and lets the next flush fail.
+    fn give_up_unsent(&mut self, cx: &mut Context, member: MemberId, payloads: &[Payload], cause: LossCause) {
+        for payload in payloads {
+            self.gaps.add(cx, member, payload, cause);
+            if payload.cargo == Cargo::Message {
+                cx.links.lose(member, Tally::of(Cargo::Message, payload.count as u64), cause);
+            }
+        }
+    }
+
     fn live_readers(&self, cx: &Context) -> Vec<MemberId> {
         self.gaps.by_member.keys().copied().filter(|&member| cx.can_talk(member)).collect()
     }
@@ -161,21 +185,22 @@ impl Publisher {
             cx.links.receivers().into_iter().chain(self.live_readers(cx)).collect();
         for member in members {
             let unsent = cx.links.withdraw_messages(member);
-            for payload in unsent.iter().filter(|it| it.cargo == Cargo::Message) {
-                cx.links.lose(member, Tally::of(Cargo::Message, payload.count as u64), LossCause::SenderLeft);
-            }
-            // The last ones first, because the earlier ones may still arrive.
+            self.give_up_unsent(cx, member, &unsent, LossCause::SenderLeft);
             let mut entries = Vec::new();
-            for (packet, payloads) in
-                cx.links.unconfirmed_messages(member).into_iter().chain([(UNSENT, unsent)]).rev()
-            {
-                let mut written = Gaps::default();
-                let gaps = if packet == UNSENT { &mut self.gaps } else { &mut written };
-                payloads.iter().for_each(|payload| gaps.add(cx, member, payload, LossCause::SenderLeft));
+            let mut add = |cx: &mut Context, packet: u64, gaps: &mut Gaps| {
                 let records = gaps.take(cx, member, |_, _| true);
                 entries.extend(
                     records.iter().filter_map(|(_, gap)| postcard::to_vec(&(packet, &gap.encode()[..])).ok()),
                 );
+            };
+            // The last ones first, because the earlier ones may still arrive.
+            add(cx, UNSENT, &mut self.gaps);
+            for (packet, payloads) in cx.links.unconfirmed_messages(member).into_iter().rev() {
+                let mut gaps = Gaps::default();
+                for payload in &payloads {
+                    gaps.add(cx, member, payload, LossCause::SenderLeft);
+                }
+                add(cx, packet, &mut gaps);
             }
             entries.truncate(GAPS_MAX);
             self.farewells.add(cx, member, entries);

@@ -6,7 +6,8 @@
 //! |---|---|
 //! | has room | is queued |
 //! | has paused the topic, or its queue is full | is refused with `Full`, so the program waits |
-//! | drops messages, or has been silent for 30 s, and its queue is full | becomes a [gap](gaps), and fails the next flush |
+//! | drops messages, and its queue is full | displaces the queued ones, which become a [gap](gaps) |
+//! | has been silent for 30 s, and its queue is full | becomes a [gap](gaps), and fails the next flush |
 //! | was declared dead | becomes a gap |
 //!
 //! A message to one member never becomes a gap: its sender gets the error.
@@ -110,7 +111,12 @@ impl Publisher {
         to: &To,
         message: Outgoing<'_>,
     ) -> Result<Plan, SendError> {
-        let routes = self.routes(cx, to, message).inspect_err(|_| count(&mut cx.stats.queues_full))?;
+        let mut routes = self.routes(cx, to, message).inspect_err(|_| count(&mut cx.stats.queues_full))?;
+        for (member, route) in
+            routes.iter_mut().filter(|(_, route)| *route == Route::Gap(LossCause::QueueFull))
+        {
+            *route = self.displace(cx, *member, message.topic).map_or(*route, Route::Queue);
+        }
         let reached = routes.iter().filter(|(_, route)| !matches!(route, Route::Gap(_))).count();
         let plan = Plan {
             subject: Subject::new(message.topic, message.name),

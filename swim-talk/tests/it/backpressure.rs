@@ -215,3 +215,26 @@ fn a_matching_member_that_was_declared_dead_learns_what_it_has_missed() {
     feed.read(usize::MAX);
     assert_eq!((feed.read, feed.missed), (0, 5));
 }
+
+#[test]
+fn a_subscriber_that_drops_its_oldest_messages_gets_the_last_one_of_a_burst() {
+    for (count, len) in [(10, 2 << 20), (30_000, 1_000)] {
+        let mut feed = Feed::new(9, SubscribeOptions::new().when_full(WhenFull::DropOldest));
+        feed.cluster.with(feed.nodes[0], |app, now| {
+            for number in 0..count {
+                let mut body = u64::to_be_bytes(number).to_vec();
+                body.resize(len, 0);
+                assert_eq!(app.talk.publish(now, ROWS, "", body.into()), Ok(1));
+            }
+        });
+        let error = flush(&mut feed.cluster, feed.nodes[0], ms(5_000)).1.unwrap_err();
+        assert!(
+            error.members[0].lost > 0 && error.to_string().contains("more time does not help"),
+            "{error}"
+        );
+        feed.cluster.read(feed.nodes[1]);
+        let app = feed.cluster.app(feed.nodes[1]);
+        assert_eq!(app.bodies().last().unwrap()[..8], (count - 1).to_be_bytes());
+        assert_eq!(app.talk.stats().messages_missed + app.bodies().len() as u64, count);
+    }
+}

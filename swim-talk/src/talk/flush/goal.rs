@@ -119,7 +119,8 @@ impl Talk {
     }
 
     fn report_with(&self, goal: Goal, lost: Lost, stranded_broadcasts: u64) -> Option<FlushError> {
-        let Lost { by_member: mut counts, sent_alone: mut unsent } = lost;
+        let Lost { by_member: given_up, sent_alone: mut unsent } = lost;
+        let mut counts = given_up.clone();
         for (member, tally) in self.cx.links.count_in_flight(goal.ticket.unwrap_or(Ticket::MAX)) {
             *counts.entry(member).or_default() += tally.total();
         }
@@ -142,7 +143,16 @@ impl Talk {
                 let known = self.cx.node.member_by_id(member);
                 let has_failed = known.as_ref().is_some_and(|known| known.state() == State::Dead);
                 let name = known.map(|known| known.name().clone());
-                members.push(Unconfirmed { member, name, messages, lacks_store, lacks_topics, has_failed });
+                let lost = given_up.get(&member).copied().unwrap_or(0);
+                members.push(Unconfirmed {
+                    member,
+                    name,
+                    messages,
+                    lost,
+                    lacks_store,
+                    lacks_topics,
+                    has_failed,
+                });
             }
         }
         let join = self.join_problem();
