@@ -247,7 +247,7 @@ impl Lanes {
     ) -> Vec<Payload> {
         let mut taken = Vec::new();
         self.update((to, Lane::Bulk), |queue| {
-            queue.stream_mut(stream).take_unsent(|it| matches(&it.payload), &mut taken)
+            queue.stream_mut(stream).take_unsent(|it| matches(&it.payload), &mut taken);
         });
         taken.into_iter().map(|queued| queued.payload).collect()
     }

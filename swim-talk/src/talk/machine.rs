@@ -340,7 +340,7 @@ impl Machine for Talk {
                     self.publisher.on_farewell(&mut self.cx, from, id, &body);
                 }
                 Some(Received { header: Header::Echo { is_response: true }, .. }) => {
-                    self.cx.links.on_responsive(now, from)
+                    self.cx.links.on_responsive(now, from);
                 }
                 Some(Received { header: Header::Echo { .. }, .. }) => self.cx.send_echo(from, true),
                 Some(received) => self.on_topics(&received),
