@@ -3,7 +3,7 @@
 use std::io::{Read as _, Write as _};
 use std::time::{Duration, Instant as Clock};
 
-use adapter_tokio::talk::{CallOptions, Dest, SubscribeOptions, Talk, TalkConfig, TypedDelivery, WhenFull};
+use adapter_tokio::talk::{CallOptions, Dest, SubscribeOptions, Talk, TalkConfig, TypedDelivery};
 use adapter_tokio::{Config, Handle};
 
 use super::program::{self, FAR, FEED, START_FEED};
@@ -19,16 +19,14 @@ pub(super) const SERVER: &str = FAR[0];
 enum Transfer {
     Plain,
     Parts,
-    /// With this window of the subscriber, in MiB.
-    Publications(usize),
+    Publications,
 }
 
 /// Each transfer, and the share of plain TCP that it must reach.
-const TRANSFERS: [(&str, Transfer, f64); 4] = [
+const TRANSFERS: [(&str, Transfer, f64); 3] = [
     ("plain TCP", Transfer::Plain, 0.0),
     ("a response in parts", Transfer::Parts, 0.8),
-    ("publications with backpressure", Transfer::Publications(1), 0.0),
-    ("… with a window of 8 MiB", Transfer::Publications(8), 0.8),
+    ("publications", Transfer::Publications, 0.9),
 ];
 
 /// Prints the throughputs. With `check`, it fails if swim does not fill the link.
@@ -60,14 +58,11 @@ pub(crate) fn compare(host: &FarHost, check: bool) -> Outcome<()> {
 impl Transfer {
     /// Returns the bytes per second.
     fn run(self, far: &FarMembers) -> Outcome<f64> {
-        let mut config = TalkConfig::default();
+        let config = TalkConfig::default();
         match self {
             Self::Plain => read_plain(far),
             Self::Parts => far.run_near((Config::lan(), config), read_parts),
-            Self::Publications(window) => {
-                config.backpressure_window = window << 20;
-                far.run_near((Config::lan(), config), read_publications)
-            }
+            Self::Publications => far.run_near((Config::lan(), config), read_publications),
         }
     }
 }
@@ -111,7 +106,7 @@ pub(super) async fn read_parts(near: Handle<Talk>) -> Outcome<f64> {
 }
 
 async fn read_publications(near: Handle<Talk>) -> Outcome<f64> {
-    let mut feed = near.subscribe(&[&FEED], SubscribeOptions::new().when_full(WhenFull::Wait))?;
+    let mut feed = near.subscribe(&[&FEED], SubscribeOptions::new())?;
     near.joined().await?;
     // The publisher must know the subscription first.
     near.flush(TIMEOUT).await?;
