@@ -145,7 +145,7 @@ exemptions! {
         cause: "A member sends more than 4 MB at once, which fills a send queue.",
         end: "It ends when a link of 4 MB/s has carried them.",
         reason: "A full send queue rejects calls, and drops the messages to an inbox without backpressure.",
-        manual: "messaging.md", "requests get `Busy`; responses wait; members fetch the rest",
+        manual: "messaging.md", "requests get `Busy`; responses wait; `broadcast` returns `Full`",
     }
     Loss = "loss" {
         cause: "Links lose, delay or damage packets.",
