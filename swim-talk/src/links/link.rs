@@ -199,6 +199,12 @@ impl Pulse {
             .then(|| self.progress + STALLED_AFTER + self.grace.max(4 * round_trip))
     }
 
+    /// Records a packet or a probe, after which silence means a stall. Returns whether a timer must be set for that.
+    pub(super) fn await_input(&mut self, now: Instant, has_unacked: bool) -> bool {
+        self.on_write(now, has_unacked);
+        !core::mem::replace(&mut self.has_timer, true)
+    }
+
     /// Returns whether nothing has arrived for this time, and nothing is expected.
     pub(super) fn is_quiet(&self, now: Instant, time: Duration) -> bool {
         !self.awaits_input && now.since(self.last_input) >= time

@@ -233,6 +233,8 @@ impl<T: Transport> Links<T> {
     /// Writes the next frame of a link. Returns `false` if there was nothing to write.
     #[inline(never)] // Most calls of `next_transmit` find nothing, and would set up this stack frame.
     fn write_frame(&mut self, cx: &mut LinkContext<'_, T>, stream: StreamId, buf: &mut Vec<u8>) -> bool {
+        let is_over_total = self.peers.unacked >= UNACKED_MAX;
+        let wants_ack = self.is_flushing || is_over_total || self.is_crowded(cx);
         let Some(link) = self.links.get_mut(&stream).filter(|link| link.write == WriteState::Queued) else {
             return false;
         };
@@ -248,9 +250,7 @@ impl<T: Transport> Links<T> {
         if !link.has_current_flow {
             return self.write_flow_control(cx, stream, buf);
         }
-        let is_over_total = self.peers.unacked >= UNACKED_MAX;
-        let wants_ack = self.is_flushing || is_over_total || self.is_crowded(cx);
-        let Some(link) = self.links.get_mut(&stream) else { return false };
+
         let Some(peer) = self.peers.get_mut(key.0) else { return false };
         let max = if link.is_direct() { peer.session.flow.window } else { IN_TUNNEL_MAX };
         let (outbound, inbound) = peer.session.lane(key.1);
@@ -285,19 +285,10 @@ impl<T: Transport> Links<T> {
         frame.seal();
         self.peers.unacked += added;
         link.write = WriteState::Writing;
-        if has_packet || is_probe {
-            self.await_input(now, stream, has_unacked);
-        }
-        true
-    }
-
-    /// Records a packet or a probe, after which silence means a stall.
-    fn await_input(&mut self, now: Instant, stream: StreamId, has_unacked: bool) {
-        let Some(link) = self.links.get_mut(&stream) else { return };
-        link.pulse.on_write(now, has_unacked);
-        if !core::mem::replace(&mut link.pulse.has_timer, true) {
+        if (has_packet || is_probe) && link.pulse.await_input(now, has_unacked) {
             self.set_timer(now + STALLED_AFTER, stream, Timer::Stalled);
         }
+        true
     }
 
     /// Writes a frame without a packet, because the paused topics can take some kilobytes. It probes, so that a loss is noticed.
@@ -323,7 +314,9 @@ impl<T: Transport> Links<T> {
         link.acks.take();
         (link.write, link.has_current_flow) = (WriteState::Writing, true);
         let has_unacked = session.outbound(link.lane).in_flight() > 0;
-        self.await_input(cx.now, stream, has_unacked);
+        if link.pulse.await_input(cx.now, has_unacked) {
+            self.set_timer(cx.now + STALLED_AFTER, stream, Timer::Stalled);
+        }
         true
     }
 

@@ -83,10 +83,16 @@ impl Publisher {
     #[inline]
     pub(crate) fn end_batch(&mut self, cx: &mut Context) {
         // Inlined, because each command and input checks this.
-        if self.batch.is_some()
-            && let Some(batch) = self.batch.take()
-            && self.has_output()
-        {
+        if self.batch.is_some() {
+            self.close_batch(cx);
+        }
+    }
+
+    #[inline(never)]
+    fn close_batch(&mut self, cx: &mut Context) {
+        if !self.has_output() {
+            self.batch = None;
+        } else if let Some(batch) = self.batch.take() {
             self.queue_run(cx, &batch.plan);
         }
     }
