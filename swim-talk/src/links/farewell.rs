@@ -19,7 +19,7 @@ use crate::payload::{Payload, Received};
 /// The packet of messages that were never written.
 pub(crate) const UNSENT: u64 = u64::MAX;
 /// Maximum number of gaps that a receiver keeps for one sender.
-pub(crate) const GAPS_MAX: usize = 1_024;
+pub(crate) const GAPS_MAX: usize = 4_096;
 
 /// The sender's side.
 impl<T: Transport> Links<T> {

@@ -338,10 +338,10 @@ impl<T: Transport> Links<T> {
             is_tunnel: !link.is_direct(),
         };
         let (key, epoch, mut added) = (link.key(), link.wire.epoch(), 0);
-        // A process whose epoch is not the listed one may be about to be replaced.
+        // A process that leaves, or whose epoch is not the listed one, may end before it can confirm anything.
         let may_fly = greeting.known.is_none()
             && session.flight.is_none()
-            && cx.node.listed(key.0).is_some_and(|listed| listed.epoch == epoch)
+            && cx.node.listed(key.0).is_some_and(|listed| listed.epoch == epoch && !listed.is_leaving)
             && self
                 .lanes
                 .get(key)

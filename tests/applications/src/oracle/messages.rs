@@ -285,8 +285,19 @@ impl Reading<'_> {
         let mut safe = Vec::new();
         for process in self.facts.runs_of(self.facts.name(self.message(owed[0]).process)) {
             let backlogs = self.facts.backlogs(process, |_| true);
+            // Manual: "The new message then displaces the queued ones, so the latest one arrives."
+            let mut overflows = backlogs.iter().filter_map(|(sent, &backlog)| match *sent {
+                Sent::Message(number) if backlog > self.facts.queue_limit() => Some(number),
+                _ => None,
+            });
+            let displaced_before = overflows.next_back().filter(|_| !self.inbox.waits());
             for &number in owed.iter().filter(|&&number| self.message(number).process == process) {
-                if (has_room || holds_back) && self.arrives(number, backlogs[&Sent::Message(number)]) {
+                let may_be_displaced = !self.message(number).is_broadcast()
+                    && displaced_before.is_some_and(|last| number < last);
+                if (has_room || holds_back)
+                    && !may_be_displaced
+                    && self.arrives(number, backlogs[&Sent::Message(number)])
+                {
                     safe.push(number);
                 }
             }
