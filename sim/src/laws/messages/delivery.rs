@@ -106,12 +106,12 @@ impl Ledger {
         running: &BTreeSet<MemberRun>,
     ) -> Vec<Gap> {
         match *note {
-            Note::Sent { topic, number, ref to, is_certain, is_for_all } => {
+            Note::Sent { topic, number, ref to, is_certain, is_for_all, ref dead } => {
                 for &member in &self.members {
                     // The sender may not know yet that a member runs, or has restarted.
                     let is_certain =
                         is_certain && to.iter().any(|to| to.member == member && running.contains(to));
-                    if is_for_all || to.iter().any(|known| known.member == member) {
+                    if is_for_all || dead.contains(&member) || to.iter().any(|known| known.member == member) {
                         let series = self.series.entry((member, by.member, topic)).or_default();
                         series.expected.push_back(Expected {
                             position: (by.run, number),

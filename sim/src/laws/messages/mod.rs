@@ -84,8 +84,8 @@ pub enum Note {
     /// The run started.
     Began,
     /// A message was accepted for these receivers. Numbers increase within a run. `is_certain` is false if the program
-    /// cannot tell which of them get it.
-    Sent { topic: Topic, number: u64, to: Vec<MemberRun>, is_certain: bool, is_for_all: bool },
+    /// cannot tell which of them get it. `dead` are the members that match its condition, and that the sender has declared dead.
+    Sent { topic: Topic, number: u64, to: Vec<MemberRun>, is_certain: bool, is_for_all: bool, dead: Vec<u32> },
     /// The program was told that some receivers of this message will not get it.
     Skips { number: u64 },
     /// A message was received.
@@ -443,7 +443,11 @@ mod tests {
     }
 
     fn sent(number: u64) -> (u64, MemberRun, Note) {
-        (20_000, A, Note::Sent { topic: 0, number, to: vec![A, B], is_certain: true, is_for_all: true })
+        (
+            20_000,
+            A,
+            Note::Sent { topic: 0, number, to: vec![A, B], is_certain: true, is_for_all: true, dead: vec![] },
+        )
     }
 
     fn read(number: u64) -> (u64, MemberRun, Note) {
@@ -493,7 +497,14 @@ mod tests {
     #[test]
     fn messages_keep_their_order_across_the_topics_of_one_subscription() {
         let overtaken_on = |topic| {
-            let first = Note::Sent { topic, number: 1, to: vec![A, B], is_certain: true, is_for_all: true };
+            let first = Note::Sent {
+                topic,
+                number: 1,
+                to: vec![A, B],
+                is_certain: true,
+                is_for_all: true,
+                dead: vec![],
+            };
             let late = Note::Read { from: A, topic, number: 1 };
             violated([(20_000, A, first), sent(2), read(2), (20_002, B, late)])
         };
@@ -540,8 +551,14 @@ mod tests {
 
     #[test]
     fn only_a_false_death_excuses_a_loss_with_backpressure_and_no_fault_an_overtaken_message() {
-        let other_topic =
-            Note::Sent { topic: 1, number: 1, to: vec![B], is_certain: true, is_for_all: false };
+        let other_topic = Note::Sent {
+            topic: 1,
+            number: 1,
+            to: vec![B],
+            is_certain: true,
+            is_for_all: false,
+            dead: vec![],
+        };
         let late = Note::Read { from: A, topic: 1, number: 1 };
         let lost = vec![sent(1), sent(2), missed(1), read(2)];
         let overtaken = vec![(20_000, A, other_topic), sent(2), read(2), (20_002, B, late)];
@@ -679,7 +696,7 @@ mod tests {
         let large = (20_000, A, Note::Large { bytes: 16_000_000 });
         let long = |note| match note {
             Note::Sent { number, to, .. } => {
-                Note::Sent { topic: 8, number, to, is_certain: true, is_for_all: true }
+                Note::Sent { topic: 8, number, to, is_certain: true, is_for_all: true, dead: vec![] }
             }
             _ => Note::Read { from: A, topic: 8, number: 1 },
         };

@@ -178,7 +178,13 @@ impl Program {
         if is_certain && reached < receivers.len() {
             self.note(Note::Skips { number });
         }
-        self.note(Note::Sent { topic, number, to: receivers, is_certain, is_for_all });
+        let dead = self
+            .talk
+            .node()
+            .departed()
+            .filter(|it| matches!(to, To::AllBut(_)) && it.state() == State::Dead && filter(it));
+        let dead = dead.filter_map(|it| self.members.get(&it.name().id()).copied()).collect();
+        self.note(Note::Sent { topic, number, to: receivers, is_certain, is_for_all, dead });
         Ok(())
     }
 
@@ -200,7 +206,14 @@ impl Program {
             }
             To::All | To::Any => (self.receivers(now, topic, &|_| true), true),
         };
-        self.note(Note::Sent { topic, number, to: receivers, is_certain, is_for_all: to == To::All });
+        self.note(Note::Sent {
+            topic,
+            number,
+            to: receivers,
+            is_certain,
+            is_for_all: to == To::All,
+            dead: Vec::new(),
+        });
     }
 
     /// Notes that a message, a broadcast or a write was accepted before the join.

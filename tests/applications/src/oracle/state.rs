@@ -225,7 +225,9 @@ fn judge_lag(facts: &Facts<'_>, writes: &[usize], reader: usize, since: f64, ver
         };
         verdict.demand(Law::Current, lag <= allowed, violation);
         // A reader that has missed earlier changes has to fetch them first.
-        let knows_reader = since.max(facts.since(write.process)) + allowed < write.at;
+        // So has one that does not know the writer's store yet.
+        let opened = facts.process(write.process).store_opened.unwrap_or_default();
+        let knows_reader = since.max(facts.since(write.process)).max(opened) + allowed < write.at;
         if is_sent_directly && knows_reader && reader != write.process {
             verdict.demand(Law::Prompt, lag <= allowed_if_sent, violation);
         }
