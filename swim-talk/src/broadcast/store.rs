@@ -52,8 +52,8 @@ pub(super) struct Store {
 
 // `origins` is a bounded history, with its `deadlines`.
 budgets!(Store {
-    returns: [all, waiting_bytes, undelivered, announced],
-    stays: [retained, origins, forgotten_until, deadlines]
+    returns: [all, retained, waiting_bytes, undelivered, announced],
+    stays: [origins, forgotten_until, deadlines]
 });
 
 #[derive(Clone, Copy, Default)]

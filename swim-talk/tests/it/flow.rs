@@ -165,7 +165,7 @@ fn a_slow_reader_that_drops_messages_does_not_delay_other_members() {
 fn an_inbox_with_backpressure_loses_no_message() {
     let (mut cluster, nodes, _) = cluster(42, 3);
     cluster.with(nodes[1], |app, now| {
-        app.open(now, &[TOPIC], SubscribeOptions::new().max_messages(10).when_full(WhenFull::Wait));
+        app.open(now, &[TOPIC], SubscribeOptions::new().max_messages(90).when_full(WhenFull::Wait));
         app.reads = false;
     });
     cluster.open(nodes[2], &[TOPIC], SubscribeOptions::default());
@@ -177,7 +177,7 @@ fn an_inbox_with_backpressure_loses_no_message() {
             Err(_) => refused += 1,
         }
         let read = cluster.app(nodes[1]).bodies().len() as u64;
-        assert!((number - read) * 10_000 <= 1 << 20, "more is unread than one round trip brings");
+        assert!((number - read) * 10_000 <= 1 << 20, "more is unread than the inbox and one round trip hold");
         // It reads for 20 ms of every second.
         cluster.with(nodes[1], |app, now| {
             app.reads = round % 1_000 < 20;
@@ -187,7 +187,7 @@ fn an_inbox_with_backpressure_loses_no_message() {
     }
     cluster.read(nodes[1]);
     run(&mut cluster, ms(1_000));
-    assert!(refused > 1_000 && number > 100, "{number} sent, {refused} refused");
+    assert!(refused > 1_000 && number > 400, "{number} sent, {refused} refused");
     for node in &nodes[1..] {
         assert_eq!(account(cluster.app(*node), 0), (number, 0));
     }
