@@ -13,6 +13,7 @@
 //! date is ahead. The clock does not follow the time after the start, so a wrong date matters only until the others have passed it.
 
 use alloc::collections::BTreeMap;
+
 use swim_core::Instant;
 
 use crate::header::{BroadcastHeader, Origin};

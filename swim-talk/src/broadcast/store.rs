@@ -62,6 +62,8 @@ struct Amount {
     bytes: usize,
 }
 
+budgets!(Amount { returns: [count, bytes], stays: [] });
+
 struct Announced {
     last: u64,
     /// Time until which later runs of the sender wait for it. The member that has announced it may have gone.
@@ -84,7 +86,6 @@ struct Record {
     tally: Tally,
     /// Number of the first broadcast that is stored here, or that is missing although others may store it.
     first: u64,
-
     /// The latest expiry among the delivered broadcasts.
     latest_expiry: Instant,
     last_received: Instant,
@@ -135,7 +136,6 @@ impl Record {
             progress: Progress::new(next),
             tally: Tally::default(),
             first: next,
-
             latest_expiry: Instant::ZERO,
             last_received: now,
             count: 0,

@@ -174,12 +174,14 @@ impl Pulse {
         Self { progress: now, last_input: now, grace: GRACE_MAX.min(2 * handshake), ..Self::default() }
     }
 
-    /// Records a packet or a probe. `has_unacked` is set if an earlier packet on this link has no ack.
-    pub(super) fn on_write(&mut self, now: Instant, has_unacked: bool) {
+    /// Records a packet or a probe, after which silence means a stall. `has_unacked` is set if an earlier packet on this link has no ack.
+    /// Returns whether a timer must be set.
+    pub(super) fn await_input(&mut self, now: Instant, has_unacked: bool) -> bool {
         if !self.awaits_input && !has_unacked {
             self.progress = now;
         }
         self.awaits_input = true;
+        !core::mem::replace(&mut self.has_timer, true)
     }
 
     pub(super) fn on_input(&mut self, now: Instant, has_unacked: bool) {
@@ -197,12 +199,6 @@ impl Pulse {
     pub(super) fn stalls_at(&self, has_unacked: bool, round_trip: Duration) -> Option<Instant> {
         (self.awaits_input || has_unacked)
             .then(|| self.progress + STALLED_AFTER + self.grace.max(4 * round_trip))
-    }
-
-    /// Records a packet or a probe, after which silence means a stall. Returns whether a timer must be set for that.
-    pub(super) fn await_input(&mut self, now: Instant, has_unacked: bool) -> bool {
-        self.on_write(now, has_unacked);
-        !core::mem::replace(&mut self.has_timer, true)
     }
 
     /// Returns whether nothing has arrived for this time, and nothing is expected.

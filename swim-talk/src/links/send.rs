@@ -250,7 +250,6 @@ impl<T: Transport> Links<T> {
         if !link.has_current_flow {
             return self.write_flow_control(cx, stream, buf);
         }
-
         let Some(peer) = self.peers.get_mut(key.0) else { return false };
         let max = if link.is_direct() { peer.session.flow.window } else { IN_TUNNEL_MAX };
         let (outbound, inbound) = peer.session.lane(key.1);

@@ -136,7 +136,13 @@ impl Publisher {
     }
 
     /// Replaces messages by gaps, and lets the next flush fail.
-    fn give_up_unsent(&mut self, cx: &mut Context, member: MemberId, payloads: &[Payload], cause: LossCause) {
+    pub(super) fn give_up_unsent(
+        &mut self,
+        cx: &mut Context,
+        member: MemberId,
+        payloads: &[Payload],
+        cause: LossCause,
+    ) {
         for payload in payloads {
             self.gaps.add(cx, member, payload, cause);
             if payload.cargo == Cargo::Message {

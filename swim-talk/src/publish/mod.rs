@@ -29,10 +29,10 @@ use crate::deadline::earliest;
 use crate::dest::SendError;
 use crate::header::{HEADER_MAX, Intent};
 use crate::inbox::Incoming;
-use crate::links::{Room, Tally};
+use crate::links::Room;
 use crate::loss_cause::LossCause;
 use crate::message::RunBuilder;
-use crate::payload::{Cargo, Payload};
+use crate::payload::Payload;
 use crate::stats::count;
 use crate::subject::Subject;
 use crate::subscriptions::{Receiver, Stream};
@@ -229,13 +229,11 @@ impl Publisher {
                     let (links, link_cx) = cx.split_links();
                     links.push_to_stream(link_cx, member, stream, payload.clone());
                 }
+                // A dead member is no receiver, so no flush answers for it.
+                Route::Gap(LossCause::Dead) => self.gaps.add(cx, member, &payload, LossCause::Dead),
                 Route::Gap(cause) => {
-                    self.gaps.add(cx, member, &payload, cause);
-                    // A dead member is no receiver, so no flush answers for it.
-                    if cause != LossCause::Dead {
-                        cx.links.lose(member, Tally::of(Cargo::Message, payload.count as u64), cause);
-                        self.schedule_retry(cx.now);
-                    }
+                    self.give_up_unsent(cx, member, core::slice::from_ref(&payload), cause);
+                    self.schedule_retry(cx.now);
                 }
             }
         }

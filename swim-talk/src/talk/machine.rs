@@ -15,7 +15,7 @@ use swim_core::{
 
 use super::Talk;
 use crate::call_error::CallErrorKind;
-use crate::context::{Ready, Reminder};
+use crate::context::{Context, Ready, Reminder};
 use crate::header::{HOPS_MAX, Header, Intent, STORE_TOPIC};
 use crate::inbox::Incoming;
 use crate::links::{Lane, LinkEvent, Need};
@@ -143,17 +143,17 @@ impl Talk {
             LinkEvent::Detached(member, lane) if calls.is_waiting_for(member, |other| other == lane) => {
                 cx.connect(member, lane, Need::Link);
             }
-            LinkEvent::Restarted(member) if responder.owes(member) || calls.is_waiting_for(member, |_| true) => {
+            LinkEvent::Restarted(member)
+                if responder.owes(member) || calls.is_waiting_for(member, |_| true) =>
+            {
                 cx.connect(member, Lane::Quick, Need::Link);
             }
             LinkEvent::Detached(..) | LinkEvent::Restarted(_) => {}
             LinkEvent::Doubted(member) => cx.send_echo(member, false),
-LinkEvent::Undialable(member, lane) => cx.request_link(member, lane),
+            LinkEvent::Undialable(member, lane) => cx.request_link(member, lane),
             LinkEvent::Unreachable(member, lane) => calls.give_up(cx, member, Some(lane)),
             LinkEvent::Gone(member) => {
-                for call in
-                    responder.give_up(cx, member)
-                {
+                for call in responder.give_up(cx, member) {
                     let _sent =
                         cx.send(member, Lane::Quick, Payload::new(Header::GivenUp { call }, Bytes::new()));
                 }
@@ -163,17 +163,13 @@ LinkEvent::Undialable(member, lane) => cx.request_link(member, lane),
             }
             LinkEvent::Returned(member, in_flight) => {
                 losses.collect(cx);
-                losses.on_returned(member, in_flight); }
-LinkEvent::Dropped(member, epoch, payloads) => publisher.on_dropped(cx, member, epoch, &payloads),
-LinkEvent::Resumed => publisher.wake_all(cx),
-LinkEvent::Crowded => cx.remind(Reminder::Crowded, cx.id, |cx| {
- let max = cx.config.max_links;
- format!("this member needs more than {max} connections, so they take turns, which delays messages: raise `max_links`, and the limit on file descriptors")
-}),
+                losses.on_returned(member, in_flight);
+            }
+            LinkEvent::Dropped(member, epoch, payloads) => publisher.on_dropped(cx, member, epoch, &payloads),
+            LinkEvent::Resumed => publisher.wake_all(cx),
+            LinkEvent::Crowded => cx.remind(Reminder::Crowded, cx.id, crowded_warning),
             LinkEvent::Ended(member, epoch) => {
-
                 responder.give_up(cx, member);
-
                 calls.on_session_ended(cx, member, epoch);
                 if !cx.is_live(member) {
                     calls.remove_member(member);
@@ -317,6 +313,14 @@ LinkEvent::Crowded => cx.remind(Reminder::Crowded, cx.id, |cx| {
         let _unsent = cx.fan_out((author, hops), receivers, &received.to_payload());
         is_receiver
     }
+}
+
+fn crowded_warning(cx: &Context) -> String {
+    format!(
+        "this member needs more than {} connections, so they take turns, which delays messages: raise `max_links`, and the limit on \
+         file descriptors",
+        cx.config.max_links
+    )
 }
 
 impl Machine for Talk {

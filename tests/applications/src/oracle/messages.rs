@@ -137,9 +137,8 @@ fn judge_single_receivers(facts: &Facts<'_>, verdict: &mut Verdict) {
         let is_first_receiver = *receivers.entry(number).or_insert(process) == process;
         let is_first_run = history.inboxes[inbox].service().is_none() || jobs.insert((process, number));
         verdict.demand(Law::Once, (is_first_receiver || !is_for_one) && is_first_run, || {
-            let sender = facts.name(message.process).into();
             let text = format!("message {number} has arrived again, at {}", facts.describe(process));
-            (Subject::Messages { inbox, sender, messages: vec![number], unexplained: 1 }, text)
+            (Subject::Messages, text)
         });
     }
 }
@@ -162,12 +161,7 @@ fn judge_choices(facts: &Facts<'_>, readings: &[Reading<'_>], verdict: &mut Verd
         let Some(first) = choices.peek().copied() else { continue };
         if choices.all(|it| keeps_all[it.number] && it.is_due(number)) {
             verdict.demand(Law::Taken, delivered.contains(&number), || {
-                first.violation(
-                    facts.name(message.process),
-                    vec![number],
-                    1,
-                    "lacks, like all other inboxes,",
-                )
+                first.violation(facts.name(message.process), &[number], "lacks, like all other inboxes,")
             });
         }
     }
@@ -198,7 +192,7 @@ impl Reading<'_> {
             let is_right = seen.insert(number) && self.addressed.binary_search(&number).is_ok();
             let sender = self.facts.name(self.message(number).process);
             verdict.demand(Law::Once, is_right, || {
-                self.violation(sender, vec![number], 1, "should not have delivered")
+                self.violation(sender, &[number], "should not have delivered")
             });
         }
     }
@@ -209,7 +203,7 @@ impl Reading<'_> {
         let sent: Vec<usize> = self.addressed.iter().copied().filter(is_of_sender).collect();
         let (missed, unreadable) = self.reported(sender);
         verdict.demand(Law::Readable, unreadable.is_empty(), || {
-            self.violation(sender, vec![], 0, &format!("has found a message unreadable ({})", unreadable[0]))
+            self.violation(sender, &[], &format!("has found a message unreadable ({})", unreadable[0]))
         });
         let reported = missed + unreadable.len() as u64;
 
@@ -229,9 +223,7 @@ impl Reading<'_> {
         });
         if !early.is_empty() && reported == 0 {
             let lost: Vec<usize> = early.iter().copied().filter(|it| !delivered.contains(it)).collect();
-            verdict.demand(Law::InForce, lost.is_empty(), || {
-                self.violation(sender, lost.clone(), lost.len(), "lacks")
-            });
+            verdict.demand(Law::InForce, lost.is_empty(), || self.violation(sender, &lost, "lacks"));
         }
         owed.extend(early.into_iter().filter(|_| reported > 0));
         // Manual: "That excludes broadcasts, and messages that still wait for the join."
@@ -250,7 +242,7 @@ impl Reading<'_> {
             let least = (lost.len() - broadcasts + broadcasts.min(1)) as u64;
             verdict.demand(Law::Accounted, reported >= least, || {
                 let what = format!("has reported {reported} as missed, and lacks");
-                self.violation(sender, lost, usize::try_from(least - reported).expect("at most all"), &what)
+                self.violation(sender, &lost, &what)
             });
             if reported >= least && unreadable.is_empty() {
                 self.judge_lossless(sender, &owed, &delivered, verdict);
@@ -269,7 +261,7 @@ impl Reading<'_> {
                 sent.iter().filter(|it| !delivered.contains(it) && !self.was_read_earlier(**it)).count();
             verdict.demand(Law::TrueMissed, missed <= lost as u64, || {
                 let what = format!("has reported {missed} as missed, and lacks only {lost} messages");
-                self.violation(sender, vec![], 0, &what)
+                self.violation(sender, &[], &what)
             });
         }
     }
@@ -304,9 +296,7 @@ impl Reading<'_> {
         }
         if !safe.is_empty() {
             safe.retain(|number| !delivered.contains(number));
-            verdict.demand(Law::Lossless, safe.is_empty(), || {
-                self.violation(sender, safe.clone(), safe.len(), "has missed")
-            });
+            verdict.demand(Law::Lossless, safe.is_empty(), || self.violation(sender, &safe, "has missed"));
         }
     }
 
@@ -328,9 +318,8 @@ impl Reading<'_> {
         let mut confirmed: Vec<usize> = owed.iter().copied().filter(is_confirmed).collect();
         if self.inbox.waits() && !confirmed.is_empty() {
             confirmed.retain(|number| !delivered.contains(number));
-            verdict.demand(Law::Confirmed, confirmed.is_empty(), || {
-                self.violation(sender, confirmed.clone(), confirmed.len(), "lacks")
-            });
+            verdict
+                .demand(Law::Confirmed, confirmed.is_empty(), || self.violation(sender, &confirmed, "lacks"));
         }
     }
 
@@ -353,7 +342,7 @@ impl Reading<'_> {
                 && facts.is_calm_until(leave.began)
             {
                 verdict.demand(Law::Job, started.contains(&number), || {
-                    self.violation(facts.name(message.process), vec![number], 1, "has left without")
+                    self.violation(facts.name(message.process), &[number], "has left without")
                 });
             }
         }
@@ -400,20 +389,14 @@ impl Reading<'_> {
                 } else {
                     "has stamps that do not rise for"
                 };
-                self.violation(sender, vec![earlier, number], 1, what)
+                self.violation(sender, &[earlier, number], what)
             });
         }
     }
 
-    fn violation(
-        &self,
-        sender: &str,
-        messages: Vec<usize>,
-        unexplained: usize,
-        what: &str,
-    ) -> (Subject, String) {
+    fn violation(&self, sender: &str, messages: &[usize], what: &str) -> (Subject, String) {
         let kind = if self.inbox.service().is_some() { "service" } else { "subscription" };
-        let list = match messages.as_slice() {
+        let list = match messages {
             [] => String::new(),
             [first, .., last] if messages.len() > 5 => {
                 format!(" {} of the messages {first} to {last}", messages.len())
@@ -422,7 +405,7 @@ impl Reading<'_> {
         };
         let text =
             format!("the {kind} of {} {what}{list} from {sender}", self.facts.describe(self.inbox.process));
-        (Subject::Messages { inbox: self.number, sender: sender.into(), messages, unexplained }, text)
+        (Subject::Messages, text)
     }
 }
 

@@ -77,14 +77,8 @@ laws! {
 /// The record of a history that a violation is about.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Subject {
-    /// Messages of one sender at an inbox. The list is empty if the reader cannot tell which they were.
-    Messages {
-        inbox: usize,
-        sender: String,
-        messages: Vec<usize>,
-        /// Number of them that a fault has to explain, because the reader was told of the others.
-        unexplained: usize,
-    },
+    /// Messages at an inbox.
+    Messages,
     /// A message at its sender.
     Send(usize),
     Call(usize),
