@@ -200,10 +200,13 @@ fn broadcasts_that_have_all_expired_during_a_partition_are_reported() {
 fn broadcasts_in_a_stalled_session_are_not_given_up_for_those_that_another_member_has() {
     let mut members = Members::new(0);
     members.broadcast([BUSY]);
-    let (sender, reader) = (members.sender, members.reader);
+    // A member fetches nothing while broadcasts of their sender are arriving.
+    run(&mut members.cluster, ms(5_000));
     members.cluster.network.set_kernel(sim::Kernel::Linux);
-    members.cluster.network.set_link(sender, reader, sim::Link { latency: ms(1_500)..=ms(1_500), loss: 0.0 });
-    members.broadcast([BUSY; 1_000]);
+    members.cluster.network.partition(&[&[members.sender], &[members.reader]]);
+    // Until a relay is found, the reader fetches the last ones of each burst.
+    members.broadcast([BUSY; 500]);
+    members.broadcast([BUSY; 500]);
     run(&mut members.cluster, ms(20_000));
     assert_eq!(members.read()[0], (1_001, 0));
 }
