@@ -40,6 +40,10 @@ pub struct Process {
     pub busy: usize,
     /// The time at which its first `joined` has returned.
     pub joined: Option<f64>,
+    /// The values that it has read then, if it claimed to know the cluster.
+    pub first_view: Option<BTreeMap<Place, usize>>,
+    /// The maps that follow its watches.
+    pub mirror: BTreeMap<Place, usize>,
     pub store_opened: Option<f64>,
     /// The members that it has declared dead, except after their exit.
     pub declared_dead: BTreeSet<String>,
@@ -52,6 +56,8 @@ pub struct Process {
 pub struct View {
     /// The write that it reads for each key and channel.
     pub values: BTreeMap<Place, usize>,
+    /// Its [`Process::mirror`] at that time.
+    pub mirror: BTreeMap<Place, usize>,
     /// The counters of its metrics.
     pub counters: BTreeMap<&'static str, u64>,
     /// The gauges of calls, requests and claims that are not 0.
@@ -102,6 +108,8 @@ pub struct Message {
     pub began: f64,
     /// The time at which the function has returned, and its error.
     pub result: Option<(f64, Result<(), String>)>,
+    /// The number of receivers that it has returned.
+    pub receivers: usize,
     /// Whether the sender was still waiting for its seeds then.
     pub is_joining: bool,
     /// The subscribers that it knew then. Only a plan with faults records them.
@@ -316,6 +324,12 @@ impl Message {
     #[must_use]
     pub fn is_broadcast(&self) -> bool {
         self.how == Some(plan::How::Broadcast)
+    }
+
+    /// Returns whether it is told to exactly one member.
+    #[must_use]
+    pub fn is_for_one(&self) -> bool {
+        matches!(&self.how, Some(plan::How::Tell(to)) if !plan::is_many(to.as_ref()))
     }
 
     /// Returns whether it is published, or told to all.

@@ -161,6 +161,8 @@ records! {
         pub expires_ms: u32,
         /// Whether all members write the same channels. Otherwise each has its own.
         pub shares: bool,
+        /// Whether later processes of the member skip the writes.
+        pub only_first_run: bool,
     }
 
     pub struct Lock {

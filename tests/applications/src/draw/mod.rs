@@ -4,6 +4,7 @@
 //! of messages. Members get one side or both, and a life: as a service, as one that is deployed again, or as a script.
 //! Some seeds have a [`Situation`] instead, whose members have further roles.
 
+mod deployments;
 mod situations;
 
 use adapter_sim::{Rng, Seed};

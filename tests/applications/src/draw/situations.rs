@@ -1,6 +1,6 @@
 //! Plans that need more roles than a provider and a user, or steps of several members at related times.
 //!
-//! In each one, the member `a` is a seed, and stays.
+//! In each one, the member `a` is a seed. It stays, except in a rolling deployment.
 
 use adapter_sim::{Rng, Seed};
 
@@ -11,9 +11,9 @@ use crate::plan::{
 };
 
 /// Time by which the members that start at once know each other, at any latency.
-const SETTLED_MS: u32 = 8_000;
+pub(super) const SETTLED_MS: u32 = 8_000;
 /// More than the minute after which relays expire, idle connections close, and writes count as old.
-const LONG_PAUSE_MS: u32 = 70_000;
+pub(super) const LONG_PAUSE_MS: u32 = 70_000;
 
 /// The shape of a plan that is not an ordinary one.
 #[derive(Clone, Copy, Debug)]
@@ -36,6 +36,14 @@ pub enum Situation {
     Impatience,
     /// A script sends faster than its readers read, and leaves at once.
     Feed,
+    /// Workers with a backlog of one-way jobs leave and restart.
+    Workers,
+    /// A script tells a member that is cut off, and flushes much later.
+    LateFlush,
+    /// All members are replaced one by one, or crash, the only seed among them.
+    Rolling,
+    /// An owner of key-values runs again and again, while the members with a copy are replaced.
+    Turnover,
 }
 
 impl Situation {
@@ -53,6 +61,10 @@ impl Situation {
             202..222 => Self::Deployment,
             222..272 => Self::Impatience,
             272..312 => Self::Feed,
+            312..362 => Self::Workers,
+            362..372 => Self::LateFlush,
+            372..402 => Self::Rolling,
+            402..432 => Self::Turnover,
             _ => return None,
         })
     }
@@ -62,7 +74,7 @@ fn role(subject: Subject) -> Role {
     Role { subject, is_reversed: false, is_steady: false }
 }
 
-fn member(name: &str, steps: Vec<Step>) -> Member {
+pub(super) fn member(name: &str, steps: Vec<Step>) -> Member {
     Member { name: name.into(), steps, ..Member::default() }
 }
 
@@ -70,15 +82,15 @@ fn spawn(step: Step) -> Step {
     Step::Spawn(Box::new(step))
 }
 
-fn inbox(topic: &str) -> Inbox {
+pub(super) fn inbox(topic: &str) -> Inbox {
     Inbox { topic: topic.into(), ..Inbox::default() }
 }
 
-fn subscription(topic: &str) -> Subscribe {
+pub(super) fn subscription(topic: &str) -> Subscribe {
     Subscribe { inbox: inbox(topic), ..Subscribe::default() }
 }
 
-fn messages(how: Option<How>, count: u32, bytes: u32, gap_ms: u32) -> Step {
+pub(super) fn messages(how: Option<How>, count: u32, bytes: u32, gap_ms: u32) -> Step {
     Step::Send(Send { how, topics: vec!["job/a".into()], bytes: vec![bytes], count, gap_ms, waits: false })
 }
 
@@ -99,6 +111,10 @@ impl Draw {
             Situation::Deployment => self.add_deployment(&mut plan),
             Situation::Impatience => self.add_impatience(&mut plan),
             Situation::Feed => self.add_feed(&mut plan),
+            Situation::Workers => self.add_workers(&mut plan),
+            Situation::LateFlush => self.add_late_flush(&mut plan),
+            Situation::Rolling => self.add_rolling(&mut plan),
+            Situation::Turnover => self.add_turnover(&mut plan),
         }
         plan
     }

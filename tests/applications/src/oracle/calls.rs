@@ -58,9 +58,9 @@ fn judge_share(facts: &Facts<'_>, verdict: &mut Verdict) {
     let (count, each) = (jobs.count() as f64, seconds(step.work_ms + step.job_ms));
     let handlers = if step.handlers == 0 { 16.0 } else { f64::from(step.handlers) };
     if count > 0.0 {
-        // Manual: "Beside waiting calls, such jobs get about 33 % of a worker's time."
+        // Manual: "While both wait, one-way jobs and calls each get half of a worker's time."
         let (used, waited) = (count * each / handlers, wait.end - wait.start);
-        verdict.demand(Law::Share, used <= 0.5 * waited + each, || {
+        verdict.demand(Law::Share, used <= 0.6 * waited + each, || {
             (
                 Subject::Call(number),
                 format!("jobs have taken {used:.3} s of the {waited:.3} s for which a call has waited"),
@@ -293,7 +293,7 @@ impl Calling<'_> {
         self.call.replies.iter().find(|it| matches!(it, Reply::Error { kind, .. } if kind == "NoHandler"))
     }
 
-    /// Demands that a handler finishes if it is due within the first second of its member's leave.
+    /// Demands that a handler finishes if it is due within the time of its member's leave.
     fn judge_leaving_servers(&self, verdict: &mut Verdict) {
         let (facts, call) = (self.facts, self.call);
         for handler in &self.handlers {
@@ -305,9 +305,9 @@ impl Calling<'_> {
                 && due + facts.settle < self.deadline()
                 && facts.stays(call.process)
                 && (call.step.ask_many || !is_many(call.step.to.as_ref()));
-            // Manual: "Running requests get 1 s to finish"
+            // Manual: "Running handlers get up to 8 s to finish"
             let is_running = handler.began < leave.began && leave.began < due;
-            let has_time = due + 0.001 < leave.began + leave.timeout.min(1.0);
+            let has_time = due + 0.001 < leave.began + leave.timeout;
             if is_awaited && is_running && has_time && inbox.closed.is_none() {
                 verdict.demand(Law::Drained, handler.finished.is_some(), || {
                     self.violation(&format!(
@@ -413,7 +413,7 @@ impl Calling<'_> {
                         && self.closed(inbox) > self.deadline()
                 })
         } else {
-            // Manual: "Running requests get 1 s to finish"
+            // Manual: "Running handlers get up to 8 s to finish"
             // Manual: "the member has restarted, was declared dead, or could not be reached for 3 s after the request was sent"
             ending.is_empty() && lasting.iter().any(|inbox| self.known(inbox) <= call.began)
         };
@@ -432,7 +432,11 @@ impl Calling<'_> {
             let inbox = &facts.history.inboxes[handler.inbox];
             let due = handler.began + seconds(serve(inbox).work_ms);
             // Manual: "lets handlers run until the timeout if the call is cancelled"
-            if call.step.run_to_end
+            // Manual: "it returns the first result of a handler, and the other handlers continue."
+            let is_detached = is_many(call.step.to.as_ref())
+                && !call.step.ask_many
+                && matches!(call.end, Some((_, CallEnd::Returned)));
+            if (call.step.run_to_end || is_detached)
                 && due + facts.settle < self.deadline()
                 // The end of `main` drops a handler that is due in the same millisecond.
                 && due + 0.001 < facts.ending(inbox.process)

@@ -6,7 +6,7 @@ use super::facts::{INBOX, OVERHEAD, Sent};
 use super::{Facts, Law, Subject, Verdict};
 use crate::BROADCAST_REPAIR;
 use crate::history::{Call, Flush, Inbox, Item, Job, Message, seconds};
-use crate::plan::{Fault, How, Serve, To, is_many};
+use crate::plan::{Fault, How, Serve, To};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Reach {
@@ -54,7 +54,8 @@ pub(super) fn judge(facts: &Facts<'_>, verdict: &mut Verdict) {
                 reading.judge_order(sender, verdict);
             }
         }
-        reading.judge_jobs_at_leave(verdict);
+
+        reading.judge_arrivals(verdict);
         readings.push(reading);
     }
     judge_single_receivers(facts, verdict);
@@ -133,10 +134,14 @@ fn judge_single_receivers(facts: &Facts<'_>, verdict: &mut Verdict) {
     });
     for (inbox, number) in read.chain(run) {
         let (message, process) = (&history.messages[number], history.inboxes[inbox].process);
-        let is_for_one = matches!(&message.how, Some(How::Tell(to)) if !is_many(to.as_ref()));
-        let is_first_receiver = *receivers.entry(number).or_insert(process) == process;
-        let is_first_run = history.inboxes[inbox].service().is_none() || jobs.insert((process, number));
-        verdict.demand(Law::Once, (is_first_receiver || !is_for_one) && is_first_run, || {
+        // Manual: "passes its queued jobs on to other workers"
+        let is_job = history.inboxes[inbox].service().is_some();
+        let is_first_receiver = *receivers.entry((number, is_job)).or_insert(process) == process;
+        let is_first_run = !is_job || jobs.insert((process, number));
+        verdict.demand(Law::Counted, message.receivers > 0 || message.result.is_none(), || {
+            (Subject::Send(number), format!("message {number} has arrived at {}", facts.describe(process)))
+        });
+        verdict.demand(Law::Once, (is_first_receiver || !message.is_for_one()) && is_first_run, || {
             let text = format!("message {number} has arrived again, at {}", facts.describe(process));
             (Subject::Messages, text)
         });
@@ -168,7 +173,7 @@ fn judge_choices(facts: &Facts<'_>, readings: &[Reading<'_>], verdict: &mut Verd
 }
 
 /// Returns whether a message is confirmed, or its sender has not given up on it.
-fn has_left_in_time(facts: &Facts<'_>, number: usize) -> bool {
+pub(super) fn has_left_in_time(facts: &Facts<'_>, number: usize) -> bool {
     let process = facts.history.messages[number].process;
     let sender = facts.process(process);
     // Manual: "The member flushes for up to 8 s, but gives up after 4 s without progress."
@@ -300,6 +305,35 @@ impl Reading<'_> {
         }
     }
 
+    /// An idle reader has a message at the moment of its arrival.
+    fn judge_arrivals(&self, verdict: &mut Verdict) {
+        let facts = self.facts;
+        let is_idle =
+            self.inbox.subscription().is_some_and(|it| it.busy_ms == 0 && it.read_ms == 0 && !it.replies);
+        if !is_idle || !self.inbox.waits() || self.inbox.closed.is_some() || !facts.stays(self.inbox.process)
+        {
+            return;
+        }
+        let read_at =
+            |(at, item): &(f64, Item)| if let Item::Message(it, _) = item { Some((*it, *at)) } else { None };
+        let read: BTreeMap<usize, f64> = self.inbox.items.iter().filter_map(read_at).collect();
+        for &number in &self.addressed {
+            let message = self.message(number);
+            let Some((flushed, _)) = facts.confirmation_of(number).and_then(|it| it.result.as_ref()) else {
+                continue;
+            };
+            if message.is_for_one()
+                && message.receivers > 0
+                && self.reach(number) == Reach::Surely
+                && self.has_spread(message)
+            {
+                verdict.demand(Law::Arrived, read.get(&number).is_some_and(|at| at <= flushed), || {
+                    self.violation(facts.name(message.process), &[number], "lacks, after a flush,")
+                });
+            }
+        }
+    }
+
     /// Holds under all faults, and however long the reader pauses.
     fn judge_confirmed(
         &self,
@@ -320,31 +354,6 @@ impl Reading<'_> {
             confirmed.retain(|number| !delivered.contains(number));
             verdict
                 .demand(Law::Confirmed, confirmed.is_empty(), || self.violation(sender, &confirmed, "lacks"));
-        }
-    }
-
-    /// The other laws cover a worker that stays.
-    fn judge_jobs_at_leave(&self, verdict: &mut Verdict) {
-        let facts = self.facts;
-        // Manual: "Both return `true` if all data has arrived and no message is still queued for a local handler."
-        let Some(leave) = facts.leave_of(self.inbox.process).filter(|it| it.has_succeeded()) else { return };
-        if self.inbox.service().is_none() || !self.inbox.waits() || self.inbox.closed.is_some() {
-            return;
-        }
-        let started: BTreeSet<usize> = self.delivered.iter().map(|(number, _)| *number).collect();
-        for &number in &self.addressed {
-            let message = self.message(number);
-            let confirmed = facts.confirmation_of(number).and_then(|flush| flush.result.as_ref());
-            if confirmed.is_some_and(|(at, _)| *at < leave.began)
-                && self.reach(number) == Reach::Surely
-                && self.has_spread(message)
-                && facts.is_in_cluster(message.process, message.began)
-                && facts.is_calm_until(leave.began)
-            {
-                verdict.demand(Law::Job, started.contains(&number), || {
-                    self.violation(facts.name(message.process), &[number], "has left without")
-                });
-            }
         }
     }
 
@@ -660,9 +669,8 @@ impl Reading<'_> {
         }
         // Manual: "If its send queue is full, the subscriber gets `Missed`, and the next flush fails."
         let own = f64::from(message.bytes) + OVERHEAD;
-        let is_for_one = matches!(&message.how, Some(How::Tell(to)) if !is_many(to.as_ref()));
         self.inbox.waits()
-            || is_for_one
+            || message.is_for_one()
             || backlog <= facts.queue_limit()
             // Only a fault leaves earlier messages in the queues of other members.
             || backlog == own && (facts.is_calm() || facts.fits_all_queues(own))

@@ -4,6 +4,7 @@
 
 mod calls;
 mod facts;
+mod jobs;
 mod locks;
 mod messages;
 mod state;
@@ -43,7 +44,10 @@ laws! {
     TrueMissed: "`Missed` counts only messages that were lost.",
     Lossless: "Between two running processes, nothing is lost under backpressure or within the limits.",
     Confirmed: "An inbox with backpressure delivers each message that a flush or a leave has confirmed.",
-    Job: "A confirmed job starts, unless its worker crashes or reports that it could not leave cleanly.",
+    Arrived: "A flush succeeds only after a message to one member has reached it, however long ago that was sent.",
+    Job: "A confirmed job runs to its end, unless its worker crashes or reports that it could not leave cleanly.",
+    PassedOn: "Without a fault, a job for any worker runs if one of them stays, however the others leave.",
+    Counted: "A message reaches nobody if its sender was told of no receiver.",
     Taken: "Without a fault, a message for any one of several members reaches one.",
     InForce: "A subscription is in force after a flush, and for the replies to what its member sends afterwards.",
     Readable: "A value of a compatible type is readable.",
@@ -54,13 +58,16 @@ laws! {
     Answered: "Without a fault, a call that leaves enough time gets its response.",
     Served: "A call fails with `NoHandler` only if no member serves its topic.",
     Awaited: "A call waits for a server that has left, because that server may restart.",
-    Drained: "A leave gives running requests a second to finish.",
+    Drained: "A leave lets running requests finish.",
     Share: "One-way jobs leave most of a worker's time to waiting calls.",
     RunsToEnd: "With `run_to_end`, a handler finishes although its call is cancelled, and each of many members runs one.",
     Cancelled: "Dropping a call drops its handler.",
     Replaced: "A service ends when its topic is served again.",
     Steady: "A repeated call is as quick as the second one.",
     Durable: "After a successful flush or leave, a write outlives its writer.",
+    Removed: "The key-values of a process end with the store of the next one.",
+    Knows: "A member that claims to know the cluster has the state channels of the members that run.",
+    Mirror: "A map that follows a watch ends equal to the source.",
     Current: "A reader catches up with a running writer.",
     Prompt: "Without a fault, a small change of key-values reaches each copy within a few round trips.",
     Ready: "`stores_ready` waits for the values of departed members, and fails only for a cause.",
@@ -131,6 +138,7 @@ pub fn judge(facts: &Facts<'_>) -> Verdict {
     verdict.demand(Law::Rest, panic.is_none(), || (Subject::Run, panic.unwrap_or_default()));
     if verdict.violations.is_empty() {
         messages::judge(facts, &mut verdict);
+        jobs::judge(facts, &mut verdict);
         calls::judge(facts, &mut verdict);
         state::judge(facts, &mut verdict);
         locks::judge(facts, &mut verdict);

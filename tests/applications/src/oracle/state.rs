@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use super::{Facts, Law, Subject, Verdict};
-use crate::history::{Flush, Place, Process, Write};
-use crate::plan::Step;
+use crate::history::{Flush, Place, Write};
+use crate::plan::FaultKind;
 
 /// Less than the bytes of departed members' key-values that a member keeps.
 const DEPARTED_BYTES: f64 = 60e6;
@@ -31,8 +31,11 @@ pub(super) fn judge(facts: &Facts<'_>, verdict: &mut Verdict) {
     for (number, write) in history.writes.iter().enumerate() {
         places.entry(&write.place).or_default().push(number);
     }
+    judge_mirrors(facts, verdict);
     for (place, writes) in places {
         judge_readings(facts, &writes, verdict);
+        judge_first_views(facts, &writes, verdict);
+        judge_earlier_runs(facts, writes[writes.len() - 1], verdict);
         let Some(&lasting) = writes.iter().rfind(|&&number| must_last(facts, number)) else { continue };
         // Manual: "Of two concurrent writes, the later timestamp wins."
         // Manual: "A write overrides every value that the cluster already had, regardless of clocks, even before the join."
@@ -71,6 +74,74 @@ pub(super) fn judge(facts: &Facts<'_>, verdict: &mut Verdict) {
     }
 }
 
+fn judge_mirrors(facts: &Facts<'_>, verdict: &mut Verdict) {
+    for (number, process) in facts.history.processes.iter().enumerate() {
+        let Some(view) = process.last_view.as_ref().filter(|_| !facts.history.writes.is_empty()) else {
+            continue;
+        };
+        verdict.demand(Law::Mirror, view.mirror == view.values, || {
+            let (mirror, values) = (view.mirror.len(), view.values.len());
+            (Subject::Run, format!("{} has {mirror} values in its map, of {values}", facts.describe(number)))
+        });
+    }
+}
+
+/// Demands that a process has a channel at its join if a member has had it all the while, whoever is a seed.
+fn judge_first_views(facts: &Facts<'_>, writes: &[usize], verdict: &mut Verdict) {
+    let history = facts.history;
+    let (number, write) = (writes[0], &history.writes[writes[0]]);
+    // Manual: "Members that start together while all their seeds are down"
+    let has_own_seeds = facts.plan.members.iter().any(|it| it.seed.is_some());
+    let has_removal = writes.iter().any(|&it| history.writes[it].is_removal);
+    let only_kills = facts.plan.faults.iter().all(|it| it.kind == Some(FaultKind::Kill));
+    if !matches!(write.place, Place::Channel(_)) || has_removal || has_own_seeds || !only_kills {
+        return;
+    }
+    for (reader, process) in history.processes.iter().enumerate() {
+        let (Some(joined), Some(view)) = (process.joined, &process.first_view) else { continue };
+        let keeps = |(&holder, &seen): (&usize, &f64)| {
+            let has_joined = facts.process(holder).first_view.is_some();
+            has_joined && seen + facts.settle < process.started && joined < facts.ending(holder)
+        };
+        if write.seen.iter().any(keeps) {
+            verdict.demand(Law::Knows, view.contains_key(&write.place), || {
+                let text = format!("{} lacks {:?} at {joined:.3} s", facts.describe(reader), write.place);
+                (Subject::Write { write: number, reader }, text)
+            });
+        }
+    }
+}
+
+/// Demands that the last write to a key is gone if a later process of its owner has opened a store, and has stayed or left cleanly.
+fn judge_earlier_runs(facts: &Facts<'_>, number: usize, verdict: &mut Verdict) {
+    let (history, write) = (facts.history, &facts.history.writes[number]);
+    let Place::Key { owner, .. } = &write.place else { return };
+    // Manual: "A restart of the owner discards its earlier values."
+    let has_replaced = |run: usize| {
+        run > write.process
+            && facts.process(run).store_opened.is_some()
+            && facts.joins_at_once(run)
+            && (facts.stays(run) || facts.leave_of(run).is_some_and(Flush::has_succeeded))
+    };
+    let Some(run) = facts.runs_of(owner).find(|&run| has_replaced(run)).filter(|_| facts.is_calm()) else {
+        return;
+    };
+    let replaced = facts.process(run).ended.unwrap_or(f64::INFINITY);
+    for (reader, process) in history.processes.iter().enumerate() {
+        let read_early =
+            history.readings.iter().filter(|it| it.process == reader && it.began > replaced + facts.settle);
+        let views = read_early
+            .filter_map(|it| it.values.as_ref().ok())
+            .chain(process.last_view.iter().map(|it| &it.values));
+        for values in views {
+            verdict.demand(Law::Removed, !values.contains_key(&write.place), || {
+                let text = format!("{} still reads {:?}", facts.describe(reader), write.place);
+                (Subject::Write { write: number, reader }, text)
+            });
+        }
+    }
+}
+
 /// Returns whether all readers must end with this write or a later one.
 fn must_last(facts: &Facts<'_>, number: usize) -> bool {
     let history = facts.history;
@@ -102,55 +173,37 @@ fn hands_over(facts: &Facts<'_>, write: &Write, flush: &Flush) -> bool {
         Place::Key { owner, .. } => {
             // Manual: "A restart of the owner discards its earlier values."
             let is_last_run = facts.runs_of(owner).last() == Some(writer);
-            // Manual: "key-values written in the last minute | all live members with a store have them"
-            let has_holder = history.processes.iter().enumerate().any(|(holder, process)| {
+            // Manual: "all live members with a store have them, and at least one"
+            let keeps = |(holder, process): (usize, &crate::history::Process)| {
                 let opened = process.store_opened.unwrap_or(f64::INFINITY);
                 let known = (opened + facts.settle).max(facts.since(holder));
                 facts.stays(holder)
                     && known <= flush.began
                     && facts.is_calm_until(known)
                     && !facts.has_death(writer, holder)
-            });
-            // Manual: "Key-values that are over a minute old count if all members with a store lack them."
-            let counts =
-                flush.began - at < 55.0 || flush.is_leave && is_calm && do_holders_stay(facts, flush);
+            };
+            let has_holder = history.processes.iter().enumerate().any(keeps);
             // Manual: "departed members' copies exceed `max_departed_bytes` (64 MiB), oldest first"
             is_last_run
-                && (has_holder || is_calm && has_restarted_holder(facts, flush))
-                && counts
+                && (has_holder || facts.is_calm() && do_holders_hand_on(facts, writer))
                 && history.bytes_sent() < DEPARTED_BYTES
         }
     }
 }
 
-/// Returns whether each other process with a store has ended before a flush, or runs until the end.
-fn do_holders_stay(facts: &Facts<'_>, flush: &Flush) -> bool {
+/// Returns whether each other process with a store stays, or has reported a clean leave or has ended before the writer's first flush.
+fn do_holders_hand_on(facts: &Facts<'_>, writer: usize) -> bool {
+    let flushes = facts.history.flushes.iter();
+    let first_flush =
+        flushes.filter(|it| it.process == writer).map(|it| it.began).fold(f64::INFINITY, f64::min);
     let mut processes = facts.history.processes.iter().enumerate();
     processes.all(|(other, process)| {
-        other == flush.process
+        other == writer
             || process.store_opened.is_none()
             || facts.stays(other)
-            || process.ended.is_some_and(|ended| ended < flush.began)
+            || process.ended.is_some_and(|ended| ended < first_flush)
+            || facts.leave_of(other).is_some_and(Flush::has_succeeded)
     })
-}
-
-/// Returns whether the only other member with a store has restarted before a flush, and opens its new store in time.
-fn has_restarted_holder(facts: &Facts<'_>, flush: &Flush) -> bool {
-    let processes = facts.history.processes.iter().enumerate();
-    let holders: Vec<_> =
-        processes.filter(|(number, it)| *number != flush.process && it.store_opened.is_some()).collect();
-    let [(earlier, old), (holder, new)] = holders[..] else { return false };
-    let opened = |process: &Process| process.store_opened.unwrap_or(f64::INFINITY);
-    let own = opened(facts.process(flush.process));
-    let was_known =
-        opened(old).max(own).max(facts.since(flush.process)) + facts.settle < facts.ending(earlier);
-    // Manual: "If the only member with a store restarts, a flush or leave waits 2 s for its new store."
-    old.name == new.name
-        && was_known
-        && facts.stays(holder)
-        && facts.joins_at_once(holder)
-        && new.started + 0.5 + 5.0 * facts.round_trip < flush.began
-        && opened(new) + 0.5 + 5.0 * facts.round_trip < new.started + 2.0
 }
 
 /// Demands that `stores_ready` has waited for the writes to one key that its owner had announced or handed over.
@@ -184,13 +237,7 @@ fn judge_readings(facts: &Facts<'_>, writes: &[usize], verdict: &mut Verdict) {
             let ended = facts.process(history.writes[number].process).ended;
             ended.is_some_and(|ended| ended + facts.settle < opened) && must_last(facts, number)
         };
-        // Manual: "`stores_ready` waits at most a second for the values of departed members."
-        // Manual: "It is requested again each minute, or when there is room."
-        let mut steps = facts.member(facts.name(reading.process)).steps.iter();
-        if reading.at < opened + 1.0
-            && !steps.any(|step| matches!(step, Step::RaiseStoreLimit(_)))
-            && let Some(&number) = writes.iter().rfind(is_handed_over)
-        {
+        if let Some(&number) = writes.iter().rfind(is_handed_over) {
             verdict.demand(Law::Ready, values.get(place) >= Some(&number), || {
                 (Subject::Reading(position), lacks(number))
             });

@@ -57,6 +57,7 @@ impl<N: Number> Process<N> {
                     bytes,
                     began,
                     result: None,
+                    receivers: 0,
                     is_joining: false,
                     known: vec![],
                 });
@@ -65,13 +66,13 @@ impl<N: Number> Process<N> {
             let topic = Topic::<N>::named(name);
             let order = Order { is_call: false, number: N::of(number), text: text(bytes) };
             let result = match &step.how {
-                None => self.handle.publish(&topic, &order).await.map(drop),
-                Some(How::Broadcast) => self.handle.broadcast(&topic, &order).map(drop),
+                None => self.handle.publish(&topic, &order).await,
+                Some(How::Broadcast) => self.handle.broadcast(&topic, &order).map(|_| 1),
                 Some(How::Tell(to)) if step.waits => {
                     let sent = self.handle.send(dest(to.as_ref(), number), &topic, &order);
-                    sent.await.map(drop)
+                    sent.await
                 }
-                Some(How::Tell(to)) => self.handle.tell(dest(to.as_ref(), number), &topic, &order).map(drop),
+                Some(How::Tell(to)) => self.handle.tell(dest(to.as_ref(), number), &topic, &order),
             };
             let result = result.map_err(|error| match error {
                 SendError::Codec(_) | SendError::Ended(_) => panic!("{error}"),
@@ -80,7 +81,8 @@ impl<N: Number> Process<N> {
             let (now, known) = (self.now(), self.known_subscribers(&topic));
             {
                 let message = &mut self.history().messages[number];
-                message.result = Some((now, result));
+                message.receivers = *result.as_ref().unwrap_or(&0);
+                message.result = Some((now, result.map(drop)));
                 message.is_joining = self.handle.contact() == Contact::Joining;
                 message.known = known;
             }

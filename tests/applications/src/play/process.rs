@@ -89,9 +89,10 @@ impl<N: Number> Process<N> {
             self.locks = Some(self.handle.locks(LockConfig::new(voters).lease(millis(crate::LEASE_MS)))?);
         }
         self.handle.spawn(self.clone().read_events(events));
-        let name = self.handle.name();
-        let reruns = self.history().processes.iter().filter(|it| it.name == name.as_str()).count() - 1;
-        let stays = member.last_stays && reruns >= member.reruns as usize;
+        if self.world.plan.steps().any(|step| matches!(step, Step::WriteChannels(_))) {
+            self.handle.spawn(self.clone().follow_channels());
+        }
+        let stays = member.last_stays && self.earlier_runs() >= member.reruns as usize;
         for step in member.steps {
             self.clone().take(step).await;
         }
@@ -108,9 +109,12 @@ impl<N: Number> Process<N> {
             match step {
                 Step::Sleep(time) => self.sleep(time).await,
                 Step::Joined => {
-                    drop(self.handle.joined().await);
-                    let now = self.now();
-                    self.history().processes[self.id].joined.get_or_insert(now);
+                    let knows = self.handle.joined().await.is_ok() && self.handle.contact().knows_cluster();
+                    let (now, view) = (self.now(), knows.then(|| self.read_values()));
+                    let process = &mut self.history().processes[self.id];
+                    if process.joined.is_none() {
+                        (process.joined, process.first_view) = (Some(now), view);
+                    }
                 }
                 Step::Subscribe(step) => self.subscribe(step),
                 Step::Serve(step) => self.serve(step),
@@ -193,7 +197,8 @@ impl<N: Number> Process<N> {
             ("lock_claims", claims),
         ];
         gauges.retain(|(_, value)| *value > 0);
-        let view = View { values: self.read_values(), counters, gauges };
+        let mirror = self.history().processes[self.id].mirror.clone();
+        let view = View { values: self.read_values(), mirror, counters, gauges };
         self.history().processes[self.id].last_view = Some(view);
         std::future::pending::<()>().await;
     }
@@ -219,6 +224,11 @@ impl<N: Number> Process<N> {
     pub(super) fn unless_leaving<T>(&self, result: Result<T, impl Debug>) -> Option<T> {
         let is_leaving = self.history().processes[self.id].ending.is_some();
         if is_leaving { result.ok() } else { Some(result.expect("a running member accepts it")) }
+    }
+
+    pub(super) fn earlier_runs(&self) -> usize {
+        let name = self.handle.name();
+        self.history().processes[..self.id].iter().filter(|it| it.name == name.as_str()).count()
     }
 
     pub(super) fn history(&self) -> MutexGuard<'_, History> {

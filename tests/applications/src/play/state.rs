@@ -37,14 +37,37 @@ impl<N: Number> Process<N> {
             let (this, mut changes) = (self.clone(), self.handle.watch_store("").expect("the store is open"));
             self.handle.spawn(async move {
                 while let Some(change) = changes.next().await {
-                    let now = this.now();
-                    for value in change.changes.iter().filter_map(|(_, value)| value.as_ref()) {
-                        this.history().writes[write_of(value)].seen.entry(this.id).or_insert(now);
+                    let owner = this.name_of(change.member);
+                    for (key, value) in &change.changes {
+                        let place = Place::Key { owner: owner.clone(), key: key.to_string() };
+                        this.on_watched(place, value.as_deref());
                     }
                 }
             });
         }
         self.store.get().cloned()
+    }
+
+    pub(super) async fn follow_channels(self) {
+        let mut changes = self.handle.watch_states("");
+        while let Some(state) = changes.next().await {
+            self.on_watched(
+                Place::Channel(state.channel.to_string()),
+                (!state.is_removed).then_some(&state.value),
+            );
+        }
+    }
+
+    /// Applies a change to the mirror, in the way that the guides do.
+    fn on_watched(&self, place: Place, value: Option<&[u8]>) {
+        let (now, history) = (self.now(), &mut *self.history());
+        let mirror = &mut history.processes[self.id].mirror;
+        if let Some(write) = value.map(write_of) {
+            mirror.insert(place, write);
+            history.writes[write].seen.entry(self.id).or_insert(now);
+        } else {
+            mirror.remove(&place);
+        }
     }
 
     pub(super) async fn wait_for_stores(&self) {
@@ -102,6 +125,9 @@ impl<N: Number> Process<N> {
 
     /// Records each write for which `write` returns its place.
     async fn write(&self, step: &plan::Write, write: impl Fn(u32, Option<Vec<u8>>) -> Option<Place>) {
+        if step.only_first_run && self.earlier_runs() > 0 {
+            return;
+        }
         for position in 0..step.count {
             let number = self.history().writes.len();
             let removes = step.removes && position >= step.count / 2;
