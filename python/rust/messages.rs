@@ -481,7 +481,11 @@ impl Replies {
                 None
             }
             TypedCallEvent::Error(Some(from), why) => {
-                let reply = of(from, None, Some(with_member(fault(&why), name_of(handle, from))));
+                let fault = match why.kind() {
+ CallErrorKind::TimedOut => info.fault(handle, &why),
+ _ => with_member(fault(&why), name_of(handle, from)),
+ };
+ let reply = of(from, None, Some(fault));
                 self.called.insert(from);
                 Some(vec![reply])
             }
@@ -490,18 +494,8 @@ impl Replies {
                 self.has_failed = true;
                 Some(vec![reply])
             }
-            TypedCallEvent::Done { unanswered } => {
-                let late =
-                    |member| Some(info.fault(handle, &CallError::from(CallErrorKind::TimedOut).of(member)));
-                let mut replies: Vec<_> =
-                    unanswered.iter().map(|&member| of(member, None, late(member))).collect();
-                self.called.extend(unanswered);
-                if !self.has_failed {
-                    replies.extend(self.not_called());
-                }
-                Some(replies)
-            }
-            _ => None,
+            TypedCallEvent::Done { .. } if !self.has_failed => Some(self.not_called()),
+_ => None,
         }
     }
 

@@ -24,7 +24,7 @@ pub struct TalkConfig {
     /// Maximum number of members to which a broadcast or a change of key-values is sent directly: 2 to 1024 (64). With more, some of
     /// them forward it to the others.
     pub max_direct: usize,
-    /// Maximum time for open requests when this member leaves: up to 1 h (1 s).
+    /// Maximum time for running handlers when this member leaves: up to 1 h (8 s).
     /// Messages get 8 s, or this time if it is longer. [`Talk::leave_within`](crate::Talk::leave_within) overrides both.
     pub leave_time: Duration,
     /// Gives messages of more than 1 MiB their own queue of 128 MiB to each member. Also publishes `max_message` in a register (off).
@@ -41,7 +41,7 @@ impl Default for TalkConfig {
             max_links: 256,
             link_idle: Duration::from_secs(60),
             max_direct: 64,
-            leave_time: Duration::from_secs(1),
+            leave_time: Duration::from_secs(8),
             long_messages: false,
             backpressure_window: WINDOW,
         }

@@ -26,6 +26,8 @@ pub struct FlushError {
     pub has_lost_peers: bool,
     /// Set if this member knows that it is the [last one](swim_core::Contact::Last).
     pub is_last_member: bool,
+    /// Set if key-values would end with this member, because no member that stays has a store.
+    pub is_only_store: bool,
 }
 
 /// What one member has not confirmed.
@@ -101,13 +103,17 @@ impl fmt::Display for FlushError {
         }
         if self.unsent > 0 {
             write!(f, "{} reached no other member; ", Messages(self.unsent))?;
-        } else if self.members.is_empty() && self.channels == 0 {
+        }
+        if self.is_only_store || self.unsent == 0 && self.members.is_empty() && self.channels == 0 {
             f.write_str("no other member has confirmed the key-values; ")?;
         }
         match &self.join {
             Some(error) => error.fmt(f),
             None if self.has_lost_peers && self.is_last_member => f.write_str(ENDED_PEERS),
             None if self.has_lost_peers => f.write_str(LOST_PEERS),
+            None if self.is_only_store => {
+                f.write_str("they end with this member, unless another one opens a store")
+            }
             None if self.members.is_empty() && self.channels == 0 => {
                 f.write_str("the join was late, or found no receiver")
             }

@@ -33,6 +33,7 @@ pub(crate) enum Header {
         topic: TopicKey,
         intent: Intent,
         is_batch: bool,
+        heirs: Option<Heirs>,
     },
     /// A request.
     Ask(Ask),
@@ -72,7 +73,7 @@ pub(crate) enum Header {
         /// Set if all origins of the sender are listed.
         is_whole: bool,
     },
-    /// Precedes a broadcast or an update of key-values that is from a member other than the peer, or for other members.
+    /// Precedes a broadcast, an update of key-values or a job that is from a member other than the peer, or for other members.
     Forward {
         author: Id,
         /// Number of times that the message was forwarded.
@@ -140,10 +141,21 @@ pub(crate) enum Header {
 pub(crate) enum Intent {
     /// The subscriptions of all members.
     Publish,
-    /// The subscriptions and the service of all members.
+    /// The subscriptions and the service of each of many members.
     TellAll,
-    /// Those of a member that the sender has selected.
+    /// Those of one member.
     Tell,
+}
+
+/// The members that may run a job in place of its receiver.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) enum Heirs {
+    /// Any member that serves the topic.
+    Any,
+    /// The next owner of this key.
+    Owner(#[serde(with = "postcard::fixint::be")] u64),
+    /// These, which have matched the condition of the sender. An id may repeat.
+    Among([Id; 3]),
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -227,6 +239,7 @@ impl Header {
                 *number < COUNT_MAX && *count < COUNT_MAX
             }
             Self::Discarded { first, last, .. } => first <= last && *last < COUNT_MAX,
+            Self::Tell { intent, is_batch, heirs: Some(_), .. } => *intent == Intent::Tell && !is_batch,
             _ => true,
         }
     }

@@ -25,7 +25,7 @@ share_methods! {
         fn take_deliveries(self: &mut Self, now: Instant, inbox: InboxId, deliveries: &mut Deliveries);
         fn confirm_reading(self: &mut Self, now: Instant, inbox: InboxId);
         fn open_named(self: &mut Self, now: Instant, topics: &[(TopicId, &str)], options: SubscribeOptions) -> Result<InboxId, RegisterError>;
-        fn keep_dest(self: &mut Self, now: Instant, to: Dest<'_>, topic: TopicId) -> OwnedDest;
+        fn keep_dest(self: &mut Self, now: Instant, to: Dest<'_>, topic: TopicId) -> Result<OwnedDest, SendError>;
         fn report_unreadable(self: &mut Self, inbox: InboxId, from: MemberId, why: &CodecError);
         fn carries_messages(self: &Self, stream: StreamId) -> bool;
         fn has_backlog(self: &mut Self, inbox: InboxId) -> bool;

@@ -5,13 +5,13 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::codec_error::CodecError;
-use crate::schema::find_non_finite;
+use crate::schema::find_false_nulls;
 use crate::topic::{Format, FormatName};
 
 /// JSON, for programs in other languages, for types that change, and for those that need a self-describing format.
 ///
-/// A number arrives exactly. An infinity or a NaN becomes `null`, so it is refused unless its type reads that back as the same
-/// number. The sender decodes such a value to find out.
+/// A number arrives exactly. An infinity, a NaN, `Some(None)` and `Some(())` become `null`, so they are refused unless their type
+/// reads that back as the same value. The sender decodes such a value to find out.
 #[derive(Clone, Copy, Debug)]
 pub enum Json {}
 
@@ -25,15 +25,15 @@ impl<T: Serialize + DeserializeOwned> Format<T> for Json {
         if !text.windows(4).any(|word| word == b"null") {
             return Ok(text);
         }
-        let written = find_non_finite(value);
+        let written = find_false_nulls(value);
         let Some(first) = written.first() else { return Ok(text) };
-        let read = Self::decode(text.clone()).map(|read: T| find_non_finite(&read)).unwrap_or_default();
+        let read = Self::decode(text.clone()).map(|read: T| find_false_nulls(&read)).unwrap_or_default();
         if read == written {
             return Ok(text);
         }
-        let (_, number) = written.iter().find(|number| read.binary_search(number).is_err()).unwrap_or(first);
+        let (_, part) = written.iter().find(|part| read.binary_search(part).is_err()).unwrap_or(first);
         Err(CodecError::new(&format_args!(
-            "JSON has no text for the number {number} in this {}; use the format Postcard, or LossyJson to send null in its place",
+            "JSON has no text for {part} in this {}; use the format Postcard, or LossyJson to send null in its place",
             core::any::type_name::<T>()
         )))
     }
@@ -43,7 +43,7 @@ impl<T: Serialize + DeserializeOwned> Format<T> for Json {
     }
 }
 
-/// [`Json`] that sends `null` for each infinity or NaN: `Some(f64::NAN)` arrives as `None`, and a plain `f64` cannot be read.
+/// [`Json`] that sends `null` for what JSON has no text for: `Some(f64::NAN)` arrives as `None`, and a plain `f64` cannot be read.
 /// Its topics are those of `Json`, so only the sender needs it.
 #[derive(Clone, Copy, Debug)]
 pub enum LossyJson {}

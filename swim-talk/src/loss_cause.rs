@@ -18,6 +18,7 @@ pub(crate) enum LossCause {
     Overrun,
     TooLong,
     Expired,
+    NoInbox,
 }
 
 impl LossCause {
@@ -42,6 +43,7 @@ impl fmt::Display for LossCause {
             Self::Stalled => "the inbox was full, and had not been read for 10 s",
             Self::Overrun => "the inbox was full, and the sender could not be made to wait",
             Self::TooLong => "they were longer than the receiver's `max_message`",
+            Self::NoInbox => "the receiver has neither served the topic nor subscribed to it",
             Self::Expired => {
                 "they were broadcasts that no member had kept until the receiver could fetch them"
             }

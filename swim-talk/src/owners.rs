@@ -20,7 +20,7 @@ use crate::sha256::first_bits;
 ///
 /// Numbers are hashed by their `to_be_bytes`, so `7_u32` and `7_u64` are different keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct ShardKey(u64);
+pub struct ShardKey(pub(crate) u64);
 
 macro_rules! numbers {
     ($($number:ident)*) => {$(

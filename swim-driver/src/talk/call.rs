@@ -26,6 +26,8 @@ pub struct Call<A, F = Postcard> {
 #[must_use = "dropping it cancels the call"]
 pub struct Responses<A, F = Postcard> {
     open: OpenCall<A, F>,
+    /// Set once the call has ended: the members that have not responded, and how many of them have had their error.
+    done: Option<(Vec<MemberId>, usize)>,
 }
 
 /// The response of a member.
@@ -57,7 +59,7 @@ pub enum TypedCallEvent<A> {
     Error(Option<MemberId>, CallError),
     /// The last item of a call of several members.
     Done {
-        /// Members that did not respond in time, except for those with an `Error`.
+        /// Members that did not respond in time. Each has had an `Error` of the kind [`TimedOut`](CallErrorKind::TimedOut).
         unanswered: Vec<MemberId>,
     },
 }
@@ -150,7 +152,17 @@ impl<A, F: Format<A>> Call<A, F> {
 
 impl<A, F> Responses<A, F> {
     pub(super) fn new(open: OpenCall<A, F>) -> Self {
-        Self { open }
+        Self { open, done: None }
+    }
+
+    /// Returns an error for each member that has not responded, and then `Done`.
+    fn next_after_end(&mut self) -> Option<TypedCallEvent<A>> {
+        let (unanswered, reported) = self.done.take()?;
+        let Some(&member) = unanswered.get(reported) else {
+            return Some(TypedCallEvent::Done { unanswered });
+        };
+        self.done = Some((unanswered, reported + 1));
+        Some(TypedCallEvent::Error(Some(member), CallError::from(CallErrorKind::TimedOut).of(member)))
     }
 }
 
@@ -166,7 +178,8 @@ impl<A, F: Format<A>> Stream for Responses<A, F> {
 
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         let Some((shared, call)) = &self.open.call else {
-            return Poll::Ready(self.open.fault.take().map(|fault| TypedCallEvent::Error(None, fault)));
+            let fault = self.open.fault.take().map(|fault| TypedCallEvent::Error(None, fault));
+            return Poll::Ready(fault.or_else(|| self.next_after_end()));
         };
         let reply = ready!(shared.poll_reply(call.id(), cx, &|talk, now| talk.next_call_event(now, call)));
         let Some(reply) = reply else {
@@ -176,7 +189,7 @@ impl<A, F: Format<A>> Stream for Responses<A, F> {
         let is_last = match &reply {
             CallEvent::Answer { last, .. } => self.open.is_one && *last,
             CallEvent::End(_) | CallEvent::Error(..) => self.open.is_one,
-            reply => matches!(reply, CallEvent::Done { .. }),
+            _ => false,
         };
         let event = match reply {
             CallEvent::Ack(member) => TypedCallEvent::Ack(member),
@@ -185,7 +198,10 @@ impl<A, F: Format<A>> Stream for Responses<A, F> {
                 Ok(value) => TypedCallEvent::Answer { from, value },
                 Err(error) => TypedCallEvent::Error(Some(from), error),
             },
-            CallEvent::Done { unanswered } => TypedCallEvent::Done { unanswered },
+            CallEvent::Done { unanswered } => {
+                (self.open.call, self.done) = (None, Some((unanswered, 0)));
+                return Poll::Ready(self.next_after_end());
+            }
             CallEvent::Error(member, fault) => TypedCallEvent::Error(member, fault),
             _ => TypedCallEvent::Error(None, CallErrorKind::CodecError.into()),
         };

@@ -81,7 +81,7 @@ impl Handle<Talk> {
     /// Like [`tell`](Self::tell), but waits for the [join](Self::joined), and while a receiver [has no room](swim_talk::WhenFull).
     ///
     /// The message is not sent before the future is polled, or if the future is dropped while it waits. A borrowed condition,
-    /// as in [`Dest::Where`], selects among the members that are known at this call.
+    /// as in [`Dest::Where`], selects among the members that are known at this call, and fails before the join.
     ///
     /// ```
     /// # use swim_driver::{Error, Handle};
@@ -107,7 +107,7 @@ impl Handle<Talk> {
         let id = topic.message_id();
         let to = self.with(|talk, now| talk.keep_dest(now, to, id));
         self.send_when_ready(topic, value, move |talk, now, id, name, body| {
-            talk.tell_named(now, Dest::Owned(&to), id, name, body)
+            talk.tell_named(now, Dest::Owned(to.as_ref().map_err(Clone::clone)?), id, name, body)
         })
     }
 
@@ -174,8 +174,8 @@ impl Handle<Talk> {
     /// Sends a message without a response, to the subscribers and the handler of each receiver. Returns the number of
     /// receivers, which can be 0. It never waits: [`send`](Self::send) does.
     ///
-    /// Before the [join](Self::joined) the message waits. One for many members returns 0 then, because none is known yet,
-    /// so await the join before a loop that repeats it. A borrowed condition, as in [`Dest::Where`], does not wait.
+    /// Before the [join](Self::joined) the message waits. The result is 1 then, and a flush fails if there is no receiver. A
+    /// borrowed condition, as in [`Dest::Where`], cannot wait, and fails with [`SendError::NotJoined`].
     ///
     /// ```
     /// # use swim_driver::{Error, Handle};

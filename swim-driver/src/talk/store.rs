@@ -21,7 +21,7 @@ use crate::state::Shared;
 impl Handle<Talk> {
     /// Opens the store: this member can then publish values of up to 1 MiB, and copies those of other members with a store.
     ///
-    /// If the store is already open, `config` is ignored. [`Talk::configure_store`] changes the limits then.
+    /// If the store is already open, `config` replaces its limits, unless it is the default.
     ///
     /// ```
     /// # use swim_driver::{Error, Handle};
@@ -63,7 +63,8 @@ impl Handle<Talk> {
     }
 
     /// Waits until this member has [joined](Self::joined), and the copies have all changes that the live members had
-    /// announced by then. If it has already joined, the time of the call counts. It does not wait for later changes.
+    /// announced by then. If it has already joined, the time of the call counts. It does not wait for later changes. A new store
+    /// also waits for the values of departed members.
     ///
     /// # Errors
     ///
@@ -190,9 +191,7 @@ impl OwnStore {
 
     /// Removes a key.
     ///
-    /// Other members may have the key from an earlier process with this name. So in the first minute after the store is opened, a
-    /// flush or leave waits for the removal even if this process has not set the key.
-    ///
+
     /// # Errors
     ///
     /// See [`Talk::write_store`].

@@ -107,9 +107,11 @@ impl Calls {
         if !self.table.has_room() {
             return Err(SendError::TooManyCalls);
         }
-        // A borrowed condition cannot wait: it selects among the members that are known now.
-        let is_borrowed = matches!(to, Dest::Where(_) | Dest::AnyWhere(_));
-        let waits_for_join = cx.is_joining() && !is_borrowed && !is_served_locally(cx, to, &topic);
+        let waits_for_join = cx.is_joining() && !is_served_locally(cx, to, &topic);
+        // A borrowed condition cannot wait, and would select among the few members that are known now.
+        if waits_for_join && matches!(to, Dest::Where(_) | Dest::AnyWhere(_)) {
+            return Err(SendError::NotJoined);
+        }
         let callee = match to.borrowed() {
             Dest::One(member) => Callee::One { member, rejection: None },
             Dest::Any | Dest::AnyWhere(_) => {

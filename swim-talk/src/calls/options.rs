@@ -47,7 +47,8 @@ impl Default for CallOptions {
     }
 }
 
-const TIMEOUT_MAX: Duration = Duration::from_secs(3_600);
+/// The longest time that a request can state.
+const TIMEOUT_MAX: Duration = Duration::from_millis(u32::MAX as u64);
 
 impl CallOptions {
     /// Returns the defaults: a timeout of 5 s, a wait of 1 s for a member that serves the topic, and no request runs
@@ -57,7 +58,7 @@ impl CallOptions {
         Self::default()
     }
 
-    /// Sets the time until the call ends with [`TimedOut`](crate::CallErrorKind::TimedOut); at most 1 h.
+    /// Sets the time until the call ends with [`TimedOut`](crate::CallErrorKind::TimedOut); at most 49 days.
     #[must_use]
     pub fn timeout(self, timeout: Duration) -> Self {
         Self { timeout: timeout.min(TIMEOUT_MAX), ..self }
@@ -130,7 +131,7 @@ impl CallOptions {
         Self { ignores_failures: true, ..self }
     }
 
-    /// Returns options that keep a call going for `limit`, but at most 1 h. It waits for a member that serves the topic, and is
+    /// Returns options that keep a call going for `limit`. It waits for a member that serves the topic, and is
     /// retried after a broken connection, so the request may run more than once.
     ///
     /// Allow more than the several seconds after which a crash is detected.

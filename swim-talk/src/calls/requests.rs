@@ -90,7 +90,8 @@ impl Calls {
             timeout: u32::try_from(timeout).unwrap_or(u32::MAX),
             acks: options.acks,
             in_parts: options.in_parts,
-            runs_to_end: options.runs_to_end,
+            // The first response may be all that its caller waits for.
+            runs_to_end: options.runs_to_end || call.to.is_many() && !options.in_parts,
             accepts_any_format: call.topic.has_any_format,
             late,
             trace: options.trace,

@@ -5,11 +5,11 @@ use alloc::format;
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use swim_core::{Member, MemberId};
+use swim_core::{JoinStatus, Member, MemberId};
 
-use super::Calls;
 use super::call::{AnyMember, Callee, Filter};
 use super::state::{Binding, Input, Outcome, Retry, Route, State};
+use super::{Calls, explain};
 use crate::call_error::{CallError, CallErrorKind};
 use crate::context::Context;
 use crate::dest::{Dest, OwnedDest};
@@ -113,6 +113,10 @@ impl Calls {
 
     /// Sends a request to all members of a call's destination, or waits until there are some.
     fn route_to_many(&mut self, cx: &mut Context, id: u64) {
+        // The responses of the few members that are known would pass for those of all.
+        if matches!(cx.join, JoinStatus::Failed(_)) {
+            return self.fail(cx, id, None, explain(cx, CallErrorKind::Unreachable));
+        }
         self.select(cx, id);
         let Some(call) = self.table.get(id) else { return violated!("only an open call is routed") };
         let mut members = cx.receivers_where(&call.topic, &|_| true);

@@ -35,10 +35,6 @@ impl Context {
     }
 
     pub(crate) fn close_inbox(&mut self, id: u64) {
-        for (from, count) in self.inboxes.get_mut(id).map(|inbox| inbox.jobs_by_sender()).unwrap_or_default()
-        {
-            self.discard(Discard::JobDropped(id), from, count, &"its service has ended before it began them");
-        }
         let Some(inbox) = self.inboxes.close(id) else { return };
         self.update_pauses(inbox.senders());
         if self.is_running() {
@@ -56,11 +52,16 @@ impl Context {
     /// Removes all topics, because this member leaves.
     pub(crate) fn clear_topics(&mut self) {
         self.subscriptions.own.clear(&mut self.node, self.now);
-        self.links.topics.clear();
+        self.on_topics_changed();
     }
 
     fn publish_topics(&mut self) -> Result<(), RegisterError> {
         let published = self.subscriptions.own.publish(&mut self.node, self.now, self.inboxes.usages());
+        self.on_topics_changed();
+        published
+    }
+
+    fn on_topics_changed(&mut self) {
         let record = |(register, key)| {
             let value = self.node.local().register(key)?;
             Some((
@@ -70,7 +71,6 @@ impl Context {
         };
         self.links.topics = (0..).zip(REGISTERS).map_while(record).collect();
         self.subscriptions.forget_receivers();
-        published
     }
 }
 
@@ -78,28 +78,36 @@ impl Context {
 impl Context {
     pub(crate) fn on_message(&mut self, intent: Intent, message: Incoming) {
         let inboxes = self.inboxes.receiving(&message.subject.topic, Some(intent));
-        if inboxes.is_empty() {
-            let count = message.count() as u64;
-            self.stats.topics_unknown = self.stats.topics_unknown.saturating_add(count);
-            // A publisher may not know yet that a subscription has ended, which is no fault.
-            if intent == Intent::Tell {
-                let cause = "this member neither serves it nor subscribes to it; compare its name and format";
-                self.discard(Discard::Unwanted(message.subject.topic.raw()), message.from, count, &cause);
-            }
+        if inboxes.is_empty() && intent == Intent::Tell {
+            self.on_unwanted(message.from, &message);
+        } else if inboxes.is_empty() {
+            // A sender to many may not know yet that an inbox has ended, which is no fault.
+            self.stats.topics_unknown = self.stats.topics_unknown.saturating_add(message.count() as u64);
         }
         self.deliver(&inboxes, message);
         self.inboxes.recycle(inboxes);
     }
 
+    /// Reports a message for this member alone, which has no inbox for it. `sender` has sent it or passed it on.
+    #[cold]
+    pub(crate) fn on_unwanted(&mut self, sender: MemberId, message: &Incoming) {
+        let count = message.count() as u64;
+        self.stats.topics_unknown = self.stats.topics_unknown.saturating_add(count);
+        let cause = "this member neither serves it nor subscribes to it; compare its name and format";
+        self.discard(Discard::Unwanted(message.subject.topic.raw()), message.from, count, &cause);
+        self.report_dropped(sender, count, LossCause::NoInbox);
+    }
+
     pub(crate) fn deliver(&mut self, inboxes: &[u64], message: Incoming) {
         let Some((&last, others)) = inboxes.split_last() else { return };
         for &inbox in others {
-            self.push_message(inbox, message.clone());
+            self.push_message(inbox, message.from, message.clone());
         }
-        self.push_message(last, message);
+        self.push_message(last, message.from, message);
     }
 
-    fn push_message(&mut self, id: u64, message: Incoming) {
+    /// Queues a message that `sender` has sent or passed on.
+    pub(crate) fn push_message(&mut self, id: u64, sender: MemberId, message: Incoming) {
         let Some(inbox) = self.inboxes.get_mut(id) else { return };
         let from = message.from;
         let (was_paused, mut losses) = (inbox.pauses(from), Vec::<(MemberId, u64, LossCause)>::new());
@@ -121,7 +129,7 @@ impl Context {
             self.discard(Discard::Missed(id, cause), from, count, &cause);
             // Unless the program has chosen it.
             if cause != LossCause::InboxFull {
-                self.report_dropped(from, count, cause);
+                self.report_dropped(sender, count, cause);
             }
         }
     }

@@ -35,6 +35,8 @@ pub(crate) enum Discard {
     JobFailed(u64),
     /// It was a job of this inbox, and no handler has finished it.
     JobDropped(u64),
+    /// It was a job on this topic, whose service has ended, and no other worker could take it.
+    JobOrphaned(TopicKey),
     /// It was told to this member, which has no inbox for this topic.
     Unwanted(TopicKey),
     /// This member has sent it, and knows that it may not have arrived.
@@ -74,7 +76,7 @@ impl Context {
             Discard::Missed(..) => Some(&mut self.stats.messages_missed),
             Discard::Unreadable(_) => Some(&mut self.stats.messages_unreadable),
             Discard::JobFailed(_) => Some(&mut self.stats.jobs_failed),
-            Discard::JobDropped(_) => Some(&mut self.stats.jobs_dropped),
+            Discard::JobDropped(_) | Discard::JobOrphaned(_) => Some(&mut self.stats.jobs_dropped),
             // Their counters include messages that deserve no warning.
             Discard::Unwanted(_) | Discard::Undelivered(_) | Discard::Misfit(_) | Discard::Protocol => None,
         };
@@ -92,6 +94,9 @@ impl Context {
             }
             Discard::JobDropped(inbox) => {
                 format!("jobs that {member} has told to {} were dropped", topic(inbox))
+            }
+            Discard::JobOrphaned(topic) => {
+                format!("jobs that {member} has told to the topic {topic:016x} were dropped")
             }
             Discard::Unwanted(topic) => {
                 format!("messages of {member} to the topic {topic:016x} were dropped")
@@ -145,7 +150,7 @@ impl Context {
         }
     }
 
-    /// Records a message to one member that has waited for the join, and has no receiver now.
+    /// Records a message that has waited for the join, and has no receiver now.
     pub(crate) fn discard_unreceived(&mut self, topic: &TopicId, name: &str) {
         count(&mut self.stats.messages_lost);
         if let Some(total) = self.discards.add(self.now, (Discard::Unwanted(topic.raw()), self.id), 1) {

@@ -97,13 +97,6 @@ pub(crate) enum Lifecycle {
     Announcing,
 }
 
-/// A time, also on the clock that [stands still](Node::time_in_contact) while this member reaches nobody.
-#[derive(Clone, Copy, Default)]
-pub(crate) struct Moment {
-    pub(crate) at: Instant,
-    in_contact: Duration,
-}
-
 impl Context {
     pub(crate) fn new(node: Node, config: TalkConfig) -> Self {
         Self {
@@ -133,22 +126,19 @@ impl Context {
         self.now = self.now.max(now);
     }
 
-    pub(crate) fn moment(&self) -> Moment {
-        Moment { at: self.now, in_contact: self.node.time_in_contact() }
-    }
-
-    /// Returns whether the other members have had less than this time to learn what happened then.
-    pub(crate) fn is_within(&self, time: Duration, then: Moment) -> bool {
-        // The second clock advances in whole probe intervals, so it can be ahead.
-        self.now.since(then.at) < time || self.node.time_in_contact().saturating_sub(then.in_contact) < time
-    }
-
     pub(crate) fn is_running(&self) -> bool {
         self.lifecycle == Lifecycle::Running
     }
 
     pub(crate) fn is_joining(&self) -> bool {
         matches!(self.join, JoinStatus::Joining { .. })
+    }
+
+    /// Returns whether other members may run or come back, and none of them responds.
+    pub(crate) fn reaches_nobody(&self) -> bool {
+        matches!(self.join, JoinStatus::Failed(_))
+            || self.node.has_lost_peers()
+            || self.node.is_presumed_first()
     }
 
     /// Returns whether the program may still send messages. Handlers may while this member leaves.

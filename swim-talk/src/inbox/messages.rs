@@ -11,8 +11,9 @@
 //! A message is queued, or reported as lost. The only other outcome is one that the program has asked for: a coalescing inbox replaces
 //! a message by a later one.
 
-use alloc::collections::{BTreeMap, VecDeque};
+use alloc::collections::VecDeque;
 use alloc::vec::Vec;
+use core::mem;
 
 use swim_core::MemberId;
 
@@ -120,7 +121,7 @@ impl MessageQueue {
             }
             // Merges the losses before it, which would otherwise pile up while nothing is read.
             self.losses.advance_to(self.first_order().unwrap_or(u64::MAX));
-            let Some(oldest) = self.dequeue(false) else { break };
+            let Some(oldest) = self.dequeue(0, false) else { break };
             on_drop(oldest.from);
             self.report(oldest.source(), &oldest, 1, Place::Front);
         }
@@ -185,12 +186,16 @@ impl MessageQueue {
         self.count
     }
 
-    pub(super) fn count_by_sender(&self) -> BTreeMap<MemberId, u64> {
-        let mut counts = BTreeMap::new();
-        for Item { message, .. } in &self.items {
-            *counts.entry(message.from).or_default() += message.count() as u64;
-        }
-        counts
+    pub(super) fn iter(&self) -> impl Iterator<Item = &Incoming> {
+        self.items.iter().map(|item| &item.message)
+    }
+
+    /// Removes and returns the messages that match.
+    pub(super) fn take(&mut self, matches: impl Fn(&Incoming) -> bool) -> Vec<Incoming> {
+        let (taken, kept): (VecDeque<Item>, _) =
+            mem::take(&mut self.items).into_iter().partition(|it| matches(&it.message));
+        self.items = kept;
+        taken.into_iter().map(|item| item.message).inspect(|message| self.release(message)).collect()
     }
 }
 
@@ -221,18 +226,18 @@ impl MessageQueue {
         self.losses.next(self.items.front().map(|item| (item.order, item.message.source())))
     }
 
-    /// Returns the first message, alone or with its run. Ask for [`next_loss`](Self::next_loss) before.
+    /// Returns the message at this position, alone or with its run. Ask for [`next_loss`](Self::next_loss) before.
     #[inline]
-    pub(super) fn next_message(&mut self, with_run: bool) -> Option<Incoming> {
+    pub(super) fn next_message(&mut self, at: usize, with_run: bool) -> Option<Incoming> {
         self.losses.on_delivered();
-        self.dequeue(with_run)
+        self.dequeue(at, with_run)
     }
 
     #[inline]
-    fn dequeue(&mut self, with_run: bool) -> Option<Incoming> {
-        let item = self.items.front_mut()?;
+    fn dequeue(&mut self, at: usize, with_run: bool) -> Option<Incoming> {
+        let item = self.items.get_mut(at)?;
         let Some(first) = (if with_run { None } else { item.message.split_first() }) else {
-            let message = self.items.pop_front()?.message;
+            let message = if at == 0 { self.items.pop_front() } else { self.items.remove(at) }?.message;
             self.release(&message);
             return Some(message);
         };

@@ -1,12 +1,13 @@
 //! Inboxes, and the delivery of messages to those of a topic.
 
+use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
 use swim_core::{Instant, MemberId};
 
-use crate::header::Intent;
+use crate::header::{Heirs, Intent};
 use crate::message::{Run, Stamp};
 use crate::schema::Schema;
 use crate::subject::Subject;
@@ -19,6 +20,7 @@ mod messages;
 mod metrics;
 mod options;
 mod queue;
+mod turns;
 
 pub use self::options::{SubscribeOptions, WhenFull};
 pub(crate) use self::queue::InboxQueue;
@@ -63,6 +65,8 @@ pub(crate) struct Incoming {
     pub(crate) is_proven: bool,
     /// Set for a broadcast.
     pub(crate) stamp: Option<Stamp>,
+    /// Set for a job that another worker may run.
+    pub(crate) heirs: Option<Box<Heirs>>,
     pub(crate) body: Bytes,
     /// Bodies of the messages that follow it, and are equal otherwise.
     pub(crate) run: Run,
@@ -71,7 +75,12 @@ pub(crate) struct Incoming {
 impl Incoming {
     /// Creates a single message that is not proven.
     pub(crate) fn new(from: MemberId, subject: Subject, body: Bytes) -> Self {
-        Self { from, subject, is_proven: false, stamp: None, body, run: Run::default() }
+        Self { from, subject, is_proven: false, stamp: None, heirs: None, body, run: Run::default() }
+    }
+
+    /// Returns the topic and the heirs of a job that another member may run.
+    pub(crate) fn job(&self) -> Option<(&TopicId, Heirs)> {
+        Some((&self.subject.topic, **self.heirs.as_ref()?))
     }
 
     fn source(&self) -> Source {
@@ -85,14 +94,20 @@ impl Incoming {
     }
 
     /// Returns the number of bytes that the message and its run count.
-    fn size(&self) -> usize {
+    pub(crate) fn size(&self) -> usize {
         self.count() * ITEM_OVERHEAD + self.body.len() + self.run.total_len()
     }
 
     /// Removes and returns the first message, unless it is the only one.
     fn split_first(&mut self) -> Option<Self> {
         let body = core::mem::replace(&mut self.body, self.run.pop_front()?);
-        Some(Self { body, subject: self.subject.clone(), run: Run::default(), ..*self })
+        Some(Self {
+            body,
+            subject: self.subject.clone(),
+            run: Run::default(),
+            heirs: self.heirs.clone(),
+            ..*self
+        })
     }
 }
 
@@ -157,6 +172,15 @@ impl Inboxes {
     /// from earlier ones.
     pub(crate) fn serving(&self, topic: &TopicId) -> Option<u64> {
         self.latest(topic, |inbox| inbox.options.serves)
+    }
+
+    /// Returns the inbox for a job: the service that runs it, or else one that serves the topic and reads it as a message.
+    pub(crate) fn taking_jobs(&self, topic: &TopicId) -> Option<u64> {
+        self.latest(topic, InboxQueue::runs_messages).or_else(|| self.serving(topic))
+    }
+
+    pub(crate) fn runs_messages(&self, id: u64) -> bool {
+        self.all.get(&id).is_some_and(InboxQueue::runs_messages)
     }
 
     fn latest(&self, topic: &TopicId, matches: impl Fn(&InboxQueue) -> bool) -> Option<u64> {

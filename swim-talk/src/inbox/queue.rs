@@ -1,6 +1,7 @@
-//! One inbox: its [messages](super::messages) and requests in order of arrival, and the slots of its handlers.
+//! One inbox: its [messages](super::messages) and requests, and the slots of its handlers. They are read in the order of their
+//! arrival, except that the jobs and the calls of a service take [turns](super::turns).
 
-use alloc::collections::{BTreeMap, VecDeque};
+use alloc::collections::VecDeque;
 use alloc::format;
 use alloc::string::String;
 use alloc::sync::Arc;
@@ -12,8 +13,10 @@ use super::backpressure::Full;
 use super::losses::Loss;
 use super::messages::MessageQueue;
 use super::options::Jobs;
+use super::turns::Turns;
 use super::{ITEM_OVERHEAD, Incoming, Kind, Source, SubscribeOptions, WhenFull};
 use crate::config::TalkConfig;
+use crate::header::Heirs;
 use crate::loss_cause::LossCause;
 use crate::message::{self, Delivery, Message, Run};
 use crate::overload::RecentJobs;
@@ -37,14 +40,14 @@ pub(crate) struct InboxQueue {
     bytes: usize,
     /// Callers of the active requests.
     active: Vec<MemberId>,
-    /// Number of slots that are kept for requests on their way.
-    kept: usize,
+    /// Callers for whose requests slots are kept.
+    kept: Vec<MemberId>,
+    turns: Turns,
     /// Time at which the last request became active.
     last_start: Instant,
     /// Of the requests that can be returned.
     pub(crate) recent_jobs: RecentJobs,
-    /// Time until which waiting callers go before told jobs. The line of a single caller ends too often to keep it.
-    pub(crate) no_jobs_until: Instant,
+
     /// Set at first, and after the program has found the inbox empty: the next item must wake it.
     pub(super) is_awaited: bool,
     /// Number of messages and requests that the program has taken.
@@ -54,8 +57,8 @@ pub(crate) struct InboxQueue {
 }
 
 budgets!(InboxQueue {
-    returns: [messages, full, requests, cancelled, bytes, active, kept],
-    stays: [options, topics, names, last_start, recent_jobs, no_jobs_until, is_awaited, handled, latency]
+    returns: [messages, full, requests, cancelled, bytes, active, kept, turns],
+    stays: [options, topics, names, last_start, recent_jobs, is_awaited, handled, latency]
 });
 
 /// Input.
@@ -73,10 +76,11 @@ impl InboxQueue {
             cancelled: 0,
             bytes: 0,
             active: Vec::new(),
-            kept: 0,
+            kept: Vec::new(),
+            turns: Turns::default(),
             last_start: Instant::ZERO,
             recent_jobs: RecentJobs::default(),
-            no_jobs_until: Instant::ZERO,
+
             is_awaited: true,
             handled: 0,
             latency: Histogram::default(),
@@ -185,7 +189,9 @@ impl InboxQueue {
     }
 
     /// Handles the end of a request that was delivered. Returns whether to wake the program for the next one.
-    pub(crate) fn on_answered(&mut self, from: MemberId) -> bool {
+    pub(crate) fn on_answered(&mut self, now: Instant, from: MemberId, is_job: bool) -> bool {
+        self.turns.advance(now, self.taken());
+        self.turns.jobs -= usize::from(is_job);
         if let Some(at) = self.active.iter().position(|&member| member == from) {
             self.active.swap_remove(at);
         }
@@ -249,9 +255,29 @@ impl InboxQueue {
         if self.runs_messages() { self.messages.count() } else { 0 }
     }
 
-    /// Returns the number of messages that wait for a slot, for each sender.
-    pub(crate) fn jobs_by_sender(&self) -> BTreeMap<MemberId, u64> {
-        if self.runs_messages() { self.messages.count_by_sender() } else { BTreeMap::new() }
+    /// Returns the topics and heirs of those that another worker may run.
+    pub(crate) fn jobs(&self) -> impl Iterator<Item = (&TopicId, Heirs)> {
+        self.messages.iter().take_while(|_| self.runs_messages()).filter_map(Incoming::job)
+    }
+
+    /// Removes and returns the messages that wait for a slot, and match.
+    pub(crate) fn take_jobs(&mut self, matches: impl Fn(&Incoming) -> bool) -> Vec<Incoming> {
+        if self.runs_messages() { self.messages.take(matches) } else { Vec::new() }
+    }
+
+    /// Returns whether a job takes the next slot, even if calls wait.
+    pub(crate) fn is_turn_of_jobs(&self, now: Instant) -> bool {
+        self.count_jobs() > 0 && self.turns.is_turn_of_jobs(now, self.taken()) && self.next_job().is_some()
+    }
+
+    /// Returns the position of the first job that may start.
+    fn next_job(&self) -> Option<usize> {
+        let is_busy = |member| self.active.contains(member) || self.kept.contains(member);
+        self.messages.iter().position(|job| !self.options.one_per_member || !is_busy(&job.from))
+    }
+
+    fn taken(&self) -> usize {
+        self.active.len() + self.kept.len()
     }
 
     pub(super) fn count_active(&self) -> usize {
@@ -271,7 +297,7 @@ impl InboxQueue {
 
     /// Returns whether another request can become active.
     pub(crate) fn can_start(&self) -> bool {
-        self.active.len() + self.kept < self.options.max_active
+        self.taken() < self.options.max_active
     }
 
     /// Returns whether a request of this member need not wait for another one of it.
@@ -281,7 +307,7 @@ impl InboxQueue {
 
     /// Returns whether a new request is certain to start as soon as the program reads it.
     pub(crate) fn has_slot(&self) -> bool {
-        !self.options.one_per_member && self.free_slots() > self.kept
+        !self.options.one_per_member && self.free_slots() > self.kept.len()
     }
 
     /// Returns whether all slots have been taken by the same requests since this time.
@@ -297,13 +323,21 @@ impl InboxQueue {
         self.options.jobs != Jobs::None
     }
 
-    /// Sets the number of slots that no queued request may take. Returns whether to wake the program.
-    pub(crate) fn keep_slots(&mut self, kept: usize) -> bool {
-        let frees = kept < core::mem::replace(&mut self.kept, kept);
-        frees && self.has_work() && core::mem::take(&mut self.is_awaited)
+    /// Sets the callers whose slots nothing that is queued may take. Returns whether to wake the program.
+    pub(crate) fn keep_slots(&mut self, now: Instant, callers: impl Iterator<Item = MemberId>) -> bool {
+        self.turns.advance(now, self.taken());
+        let before = self.kept.len();
+        self.kept.clear();
+        self.kept.extend(callers);
+        self.kept.len() < before && self.has_work() && core::mem::take(&mut self.is_awaited)
     }
 
-    pub(crate) fn on_started(&mut self, now: Instant, from: MemberId) {
+    pub(crate) fn on_started(&mut self, now: Instant, from: MemberId, is_job: bool) {
+        if is_job {
+            self.turns.on_job_started(now)
+        } else {
+            self.turns.advance(now, self.taken())
+        }
         self.active.push(from);
         self.last_start = now;
     }
@@ -330,16 +364,21 @@ impl InboxQueue {
             self.is_awaited = true;
             return None;
         }
-        match (self.next_request(requests), self.messages.first_order()) {
-            (Some((at, order)), message) if message.is_none_or(|message| order < message) => {
+        let message = if self.runs_messages() { self.next_job() } else { self.messages.first().map(|_| 0) };
+        let request = self.next_request(requests).filter(|&(_, order)| match self.runs_messages() {
+            true => !self.is_turn_of_jobs(now),
+            false => self.messages.first_order().is_none_or(|message| order < message),
+        });
+        match (request, message) {
+            (Some((at, _)), _) => {
                 let (_, id) = self.requests.remove(at)?;
                 let message = requests.start(id)?;
                 self.bytes -= ITEM_OVERHEAD + message.body().len();
-                self.on_started(now, message.from());
+                self.on_started(now, message.from(), false);
                 self.handled += 1;
                 Some(Delivery::Message(message))
             }
-            (_, Some(_)) => self.next_message(false).map(|(delivery, _)| delivery),
+            (_, Some(at)) => self.next_message(at, false).map(|(delivery, _)| delivery),
             _ => {
                 self.is_awaited = true;
                 None
@@ -382,7 +421,7 @@ impl InboxQueue {
         if self.messages.has_loss_first() {
             return None;
         }
-        let mut next = self.next_message(true)?;
+        let mut next = self.next_message(0, true)?;
         if let Delivery::Message(message) = &mut next.0 {
             // With the check that `last` has received at its delivery.
             message.schema.clone_from(&last.schema);
@@ -390,9 +429,9 @@ impl InboxQueue {
         Some(next)
     }
 
-    fn next_message(&mut self, with_run: bool) -> Option<(Delivery, Run)> {
-        let Incoming { from, subject: Subject { topic, name, schema }, is_proven, stamp, body, run } =
-            self.messages.next_message(with_run)?;
+    fn next_message(&mut self, at: usize, with_run: bool) -> Option<(Delivery, Run)> {
+        let Incoming { from, subject: Subject { topic, name, schema }, is_proven, stamp, body, run, .. } =
+            self.messages.next_message(at, with_run)?;
         self.handled += 1 + run.len() as u64;
         let topic_name = name.or_else(|| self.name_of(topic.raw()));
         let message = Message { from, is_proven, topic, topic_name, body, schema, stamp, request: None };

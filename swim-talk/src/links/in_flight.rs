@@ -33,39 +33,38 @@ impl Ticket {
 
 /// Numbers of messages by their [`Cargo`], without control messages.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-pub(crate) struct Tally {
-    pub(crate) tracked: u64,
-    pub(crate) transient: u64,
-    pub(crate) messages: u64,
-}
+pub(crate) struct Tally([u64; Cargo::Message as usize + 1]);
 
 impl Tally {
     pub(crate) fn of(cargo: Cargo, count: u64) -> Self {
-        let none = Self::default();
-        match cargo {
-            Cargo::Control => none,
-            Cargo::Tracked => Self { tracked: count, ..none },
-            Cargo::Transient => Self { transient: count, ..none },
-            Cargo::Message => Self { messages: count, ..none },
-        }
+        let mut tally = Self::default();
+        tally.0[cargo as usize] = count;
+        tally.without(&[Cargo::Control])
+    }
+
+    pub(crate) fn get(self, cargo: Cargo) -> u64 {
+        self.0[cargo as usize]
     }
 
     pub(crate) fn total(self) -> u64 {
-        self.tracked + self.transient + self.messages
+        self.0.iter().sum()
     }
 
     pub(super) fn add(&mut self, queued: &Queued) {
         self.merge(Self::of(queued.payload.cargo, queued.payload.count as u64));
     }
 
-    pub(super) fn without_transient(self) -> Self {
-        Self { transient: 0, ..self }
+    pub(crate) fn without(mut self, kinds: &[Cargo]) -> Self {
+        kinds.iter().for_each(|&cargo| self.0[cargo as usize] = 0);
+        self
     }
 
-    fn merge(&mut self, other: Self) {
-        self.tracked += other.tracked;
-        self.transient += other.transient;
-        self.messages += other.messages;
+    pub(crate) fn merge(&mut self, other: Self) {
+        self.0.iter_mut().zip(other.0).for_each(|(own, other)| *own += other);
+    }
+
+    pub(crate) fn subtract(&mut self, other: Self) {
+        self.0.iter_mut().zip(other.0).for_each(|(own, other)| *own = own.saturating_sub(other));
     }
 }
 
@@ -81,13 +80,19 @@ impl<T: Transport> Links<T> {
             .filter(move |queued| queued.ticket <= last && queued.payload.cargo != Cargo::Control)
     }
 
-    fn has_in_flight(&self, key: LaneKey, last: Ticket) -> bool {
-        self.in_flight(key, last).next().is_some()
-    }
-
-    /// Returns the members with a message in flight that was queued by `last`, some of them more than once.
-    pub(crate) fn awaited(&self, last: Ticket) -> impl Iterator<Item = MemberId> {
-        self.live_lanes().filter(move |&key| self.has_in_flight(key, last)).map(|(member, _)| member)
+    /// Returns the members with a message in flight that was queued by `last`, some of them more than once. For one that
+    /// `has_left`, only the messages to it alone count.
+    pub(crate) fn awaited(
+        &self,
+        last: Ticket,
+        has_left: impl Fn(MemberId) -> bool,
+    ) -> impl Iterator<Item = MemberId> {
+        let is_awaited = move |&key: &LaneKey| {
+            let mut in_flight = self.in_flight(key, last).peekable();
+            in_flight.peek().is_some()
+                && (!has_left(key.0) || in_flight.any(|it| it.payload.cargo == Cargo::Message))
+        };
+        self.live_lanes().filter(is_awaited).map(|(member, _)| member)
     }
 
     /// Counts the messages in flight that were queued by `last`, for each member.
@@ -125,7 +130,8 @@ impl<T: Transport> Links<T> {
     }
 
     pub(crate) fn lose(&mut self, member: MemberId, lost: Tally, cause: LossCause) {
-        if lost.transient + lost.messages > 0 {
+        let lost = lost.without(&[Cargo::Tracked]);
+        if lost.total() > 0 {
             self.lost.entry((member, cause)).or_default().merge(lost);
         }
     }

@@ -34,7 +34,7 @@ use super::transport::{Listed, Transport, Wire};
 use super::{Deadline, LinkContext, LinkEvent, Links};
 use crate::header::Header;
 use crate::loss_cause::LossCause;
-use crate::payload::Payload;
+use crate::payload::{Cargo, Payload};
 use crate::stats::count;
 
 /// Time for which the session with a member that is gone is kept.
@@ -409,6 +409,10 @@ impl<T: Transport> Links<T> {
     /// named for those.
     fn lose_to_peer(&mut self, member: MemberId, lost: Tally, cause: LossCause) {
         let leaves = self.peers.get(member).is_some_and(|peer| peer.leaves);
-        self.lose(member, if leaves { lost.without_transient() } else { lost }, cause);
+        self.lose(
+            member,
+            if leaves { lost.without(&[Cargo::Response, Cargo::Broadcast]) } else { lost },
+            cause,
+        );
     }
 }

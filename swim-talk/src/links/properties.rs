@@ -40,7 +40,7 @@ fn subject(topic: TopicKey) -> Subject {
 }
 
 fn tell(topic: TopicKey, body: Bytes) -> Payload {
-    Payload::message(subject(topic), Intent::Publish, body)
+    Payload::message(subject(topic), Intent::Publish, None, body)
 }
 
 /// Returns a body that starts with this number, and has so many more bytes.
@@ -70,7 +70,7 @@ fn draw_call(rng: &mut Rng, call: u32) -> Payload {
 
 /// Returns one message or a batch to queue, and each of its messages alone.
 fn draw_messages(rng: &mut Rng, subject: &Subject, number: u32) -> (Payload, Vec<Payload>) {
-    let alone = |body| Payload::message(subject.clone(), Intent::Publish, body);
+    let alone = |body| Payload::message(subject.clone(), Intent::Publish, None, body);
     if rng.chance(0.7) {
         let payload = alone(body(100 * number, draw_len(rng)));
         return (payload.clone(), alloc::vec![payload]);

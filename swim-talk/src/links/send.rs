@@ -132,6 +132,13 @@ impl<T: Transport> Links<T> {
         false
     }
 
+    /// Removes the messages without a response that match, as far as they have not left this member completely.
+    pub(crate) fn withdraw_jobs(&mut self, to: MemberId, matches: impl Fn(&Payload) -> bool) -> Vec<Payload> {
+        let jobs = self.lanes.take_where((to, Lane::Bulk), matches);
+        self.schedule_lane((to, Lane::Bulk));
+        jobs
+    }
+
     /// Removes the queued replies to a call that was cancelled. Returns whether there were any.
     pub(crate) fn withdraw_replies(&mut self, to: MemberId, call: u32) -> bool {
         let mut had_any = false;

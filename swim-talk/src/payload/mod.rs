@@ -14,11 +14,11 @@ use swim_core::MemberId;
 
 pub(crate) use self::received::Received;
 use crate::call_error::CallError;
-use crate::header::{Ask, HEADER_MAX, Header, Intent, STORE_TOPIC};
+use crate::header::{Ask, HEADER_MAX, Header, Heirs, Intent, STORE_TOPIC};
 use crate::message::Run;
 use crate::schema::SenderSchema;
 use crate::subject::{SUBJECT_MAX, Subject};
-use crate::topic::TopicKey;
+use crate::topic::{TopicId, TopicKey};
 
 #[cfg(test)]
 mod properties;
@@ -65,23 +65,27 @@ pub(crate) enum Cargo {
     /// A request, an update of key-values, or a broadcast of another member. A flush waits for it, and the call, the store or a
     /// fetch deals with its loss.
     Tracked,
-    /// A response or a broadcast, whose loss soon stops to matter: the caller gets an error, and members fetch it.
-    Transient,
-    /// Messages without a response.
+    /// If it is lost, its caller gets an error.
+    Response,
+    /// If it is lost, its receiver fetches it from another member.
+    Broadcast,
+    /// Messages without a response for many members. One that leaves is owed none.
+    Publication,
+    /// Those for one member.
     Message,
 }
 
 impl Cargo {
     fn of(header: &Header) -> Self {
         match *header {
-            Header::Tell { .. } => Self::Message,
+            Header::Tell { intent: Intent::Tell, .. } => Self::Message,
+            Header::Tell { .. } => Self::Publication,
             Header::Ask(Ask { topic, .. }) if topic == STORE_TOPIC.raw() => Self::Control,
             Header::Ask(_) | Header::StoreUpdate => Self::Tracked,
-            Header::Response { .. }
-            | Header::Part { .. }
-            | Header::End { .. }
-            | Header::Error { .. }
-            | Header::Broadcast(_) => Self::Transient,
+            Header::Response { .. } | Header::Part { .. } | Header::End { .. } | Header::Error { .. } => {
+                Self::Response
+            }
+            Header::Broadcast(_) => Self::Broadcast,
             _ => Self::Control,
         }
     }
@@ -120,9 +124,9 @@ impl Payload {
     }
 
     /// Creates one message without a response.
-    pub(crate) fn message(subject: Subject, intent: Intent, body: Bytes) -> Self {
+    pub(crate) fn message(subject: Subject, intent: Intent, heirs: Option<Heirs>, body: Bytes) -> Self {
         Self::with_subject(
-            Header::Tell { topic: subject.topic.raw(), intent, is_batch: false },
+            Header::Tell { topic: subject.topic.raw(), intent, is_batch: false, heirs },
             subject,
             body,
         )
@@ -131,7 +135,7 @@ impl Payload {
     /// Creates several of them.
     pub(crate) fn batch(subject: Subject, intent: Intent, run: Run) -> Self {
         let (header, count) =
-            (Header::Tell { topic: subject.topic.raw(), intent, is_batch: true }, run.len());
+            (Header::Tell { topic: subject.topic.raw(), intent, is_batch: true, heirs: None }, run.len());
         Self::with_count(header, Some(subject), run.into_bytes(), count)
     }
 
@@ -221,6 +225,12 @@ impl Payload {
 
     pub(crate) fn schema(&self) -> Option<&SenderSchema> {
         self.subject.as_ref()?.schema.as_ref()
+    }
+
+    /// Returns the topic and the heirs of a job that another member may run.
+    pub(crate) fn job(&self) -> Option<(&TopicId, Heirs)> {
+        let Header::Tell { heirs, .. } = self.header else { return None };
+        Some((&self.subject.as_ref()?.topic, heirs?))
     }
 
     /// Returns the number of the call if this is a request.

@@ -39,7 +39,7 @@ fn headers(topic: u64, call: u32, large: u64, small: u8, flag: bool) -> [Header;
     let late = flag.then(|| LateBinding::new(medium, Duration::from_millis(medium.into())));
     let trace = flag.then(|| TraceContext::new([7; 16], [8; 8], 1));
     [
-        Header::Tell { topic, intent: Intent::Tell, is_batch: false },
+        Header::Tell { topic, intent: Intent::Tell, is_batch: false, heirs: Some(crate::header::Heirs::Any) },
         Header::Ask(Ask {
             call,
             topic,

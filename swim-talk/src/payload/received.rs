@@ -66,7 +66,10 @@ impl Received {
             let receivers = ids.as_chunks().0.iter().map(|id| MemberId::from_bytes(*id)).collect();
             forwarding = Some(Box::new(Forwarding { author: MemberId::from_bytes(author), hops, receivers }));
             (header, rest) = postcard::take_from_bytes(message).ok()?;
-            if !matches!(header, Header::Broadcast(_) | Header::StoreUpdate) {
+            if !matches!(
+                header,
+                Header::Broadcast(_) | Header::StoreUpdate | Header::Tell { heirs: Some(_), .. }
+            ) {
                 return None;
             }
         }

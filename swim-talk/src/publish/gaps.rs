@@ -12,7 +12,7 @@ use crate::context::Context;
 use crate::header::{Header, Intent};
 use crate::links::{GAPS_MAX, Lane, Room, Tally, UNSENT};
 use crate::loss_cause::LossCause;
-use crate::payload::{Cargo, Payload};
+use crate::payload::Payload;
 use crate::subject::Subject;
 use crate::subscriptions::Stream;
 use crate::topic::{TopicId, TopicKey};
@@ -36,6 +36,8 @@ impl Gaps {
     /// Counts the messages of a payload, or of an earlier gap.
     pub(super) fn add(&mut self, cx: &Context, member: MemberId, payload: &Payload, cause: LossCause) {
         let (intent, count, cause) = match payload.header {
+            // The subscriptions have not expected a job that is passed on.
+            Header::Tell { .. } if payload.forwarding().is_some() => return,
             Header::Tell { intent, .. } => (intent, payload.count as u64, cause),
             Header::Gap { intent, count, cause, .. } => (intent, count.into(), cause),
             _ => return violated!("only messages without a response leave a gap"),
@@ -145,9 +147,7 @@ impl Publisher {
     ) {
         for payload in payloads {
             self.gaps.add(cx, member, payload, cause);
-            if payload.cargo == Cargo::Message {
-                cx.links.lose(member, Tally::of(Cargo::Message, payload.count as u64), cause);
-            }
+            cx.links.lose(member, Tally::of(payload.cargo, payload.count as u64), cause);
         }
     }
 

@@ -12,6 +12,7 @@
 //!
 //! A message to one member never becomes a gap: its sender gets the error.
 
+use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::sync::Arc;
@@ -27,7 +28,7 @@ use self::gaps::Gaps;
 use crate::context::{Context, Ready, Reminder};
 use crate::deadline::earliest;
 use crate::dest::SendError;
-use crate::header::{HEADER_MAX, Intent};
+use crate::header::{HEADER_MAX, Heirs, Intent};
 use crate::inbox::Incoming;
 use crate::links::Room;
 use crate::loss_cause::LossCause;
@@ -81,6 +82,8 @@ pub(crate) enum To {
     /// All that receive its topic.
     All,
     One(MemberId),
+    /// One that serves the topic, and that others may replace.
+    Worker(MemberId, Heirs),
     Some(Vec<MemberId>),
 }
 
@@ -97,6 +100,7 @@ enum Route {
 pub(crate) struct Plan {
     subject: Subject,
     intent: Intent,
+    heirs: Option<Heirs>,
     routes: Vec<(MemberId, Route)>,
     /// Number of the members that get the messages.
     pub(crate) reached: usize,
@@ -121,12 +125,38 @@ impl Publisher {
         let plan = Plan {
             subject: Subject::new(message.topic, message.name),
             intent: message.intent,
+            heirs: if let To::Worker(_, heirs) = *to { Some(heirs) } else { None },
             routes,
             reached,
         };
         plan.deliver_locally(cx, message.body);
-        self.queue(cx, &plan, || Payload::message(plan.subject.clone(), plan.intent, message.body.clone()));
+        self.queue(cx, &plan, || {
+            Payload::message(plan.subject.clone(), plan.intent, plan.heirs, message.body.clone())
+        });
         Ok(plan)
+    }
+
+    /// Queues a job that was meant for another worker. Returns `false` if this one has no room.
+    pub(crate) fn pass_on(
+        &mut self,
+        cx: &mut Context,
+        to: MemberId,
+        subject: &Subject,
+        job: &Payload,
+    ) -> bool {
+        let (topic, name) = (&subject.topic, subject.name());
+        let message = Outgoing { topic, name, intent: Intent::Tell, body: &job.body, is_accepted: true };
+        let Ok(Route::Queue(stream)) = self.route(cx, to, message, false) else { return false };
+        self.push(cx, to, stream, job.clone());
+        true
+    }
+
+    #[inline]
+    fn push(&mut self, cx: &mut Context, to: MemberId, stream: Stream, payload: Payload) {
+        self.gaps.send(cx, to, Some(stream));
+        cx.sort_streams(to);
+        let (links, link_cx) = cx.split_links();
+        links.push_to_stream(link_cx, to, stream, payload);
     }
 
     /// Returns whether a member takes a message now.
@@ -143,7 +173,7 @@ impl Publisher {
         let mut route =
             |cx: &mut Context, member, may_lose| Ok((member, self.route(cx, member, message, may_lose)?));
         match to {
-            To::One(member) => Ok(alloc::vec![route(cx, *member, false)?]),
+            To::One(member) | To::Worker(member, _) => Ok(alloc::vec![route(cx, *member, false)?]),
             To::Some(members) => {
                 let route = |&member| {
                     if cx.can_talk(member) {
@@ -223,12 +253,7 @@ impl Publisher {
         for &(member, route) in &plan.routes {
             match route {
                 Route::Local => {}
-                Route::Queue(stream) => {
-                    self.gaps.send(cx, member, Some(stream));
-                    cx.sort_streams(member);
-                    let (links, link_cx) = cx.split_links();
-                    links.push_to_stream(link_cx, member, stream, payload.clone());
-                }
+                Route::Queue(stream) => self.push(cx, member, stream, payload.clone()),
                 // A dead member is no receiver, so no flush answers for it.
                 Route::Gap(LossCause::Dead) => self.gaps.add(cx, member, &payload, LossCause::Dead),
                 Route::Gap(cause) => {
@@ -245,7 +270,11 @@ impl Plan {
         if self.is_local() {
             cx.on_message(
                 self.intent,
-                Incoming { is_proven: true, ..Incoming::new(cx.id, self.subject.clone(), body.clone()) },
+                Incoming {
+                    is_proven: true,
+                    heirs: self.heirs.map(Box::new),
+                    ..Incoming::new(cx.id, self.subject.clone(), body.clone())
+                },
             );
         }
     }

@@ -5,8 +5,8 @@
 //! * Each slot that becomes free is offered to the first caller in the line. After a slow handler it is kept for that caller
 //!   until it responds, so that a nearer one cannot take all slots.
 //! * While others wait, a caller gives up the slot of a slow request, and goes to the end of the line.
-//! * The line takes turns with told jobs and the requests that cannot be returned, so that neither side starves the other.
-//!   Calls have deadlines, so after a told job the line keeps its turn for twice as long as that job has taken.
+//! * The line takes turns with the requests that cannot be returned, so that neither side starves the other.
+//! * While jobs wait, and it is not their turn, a free slot is kept for a caller, also for the one that has just used it.
 //! * Under [overload](crate::overload), a request with too little time is returned if another caller may have a better one. Its
 //!   caller is passed over until that request has expired, unless all are like that.
 
@@ -17,7 +17,7 @@ use core::time::Duration;
 use bytes::Bytes;
 use swim_core::{Instant, MemberId};
 
-use super::{Responder, TIMEOUT_MAX};
+use super::Responder;
 use crate::context::{Context, Ready};
 use crate::header::{Header, LateBinding};
 use crate::inbox::InboxQueue;
@@ -69,6 +69,10 @@ struct Offer {
 }
 
 impl Line {
+    /// Returns the callers for which slots are kept.
+    fn kept(&self) -> impl Iterator<Item = MemberId> {
+        self.offers.iter().filter(|offer| offer.keeps_slot).map(|offer| offer.caller.0)
+    }
     /// Returns the position of the caller that gets the next slot.
     fn next(&self, now: Instant, queue: &InboxQueue) -> Option<usize> {
         let mut ready = self.waiting.iter().enumerate().filter(|(_, it)| queue.may_start(it.caller.0));
@@ -89,12 +93,6 @@ impl Callers {
 
     /// Adds a caller to the line of an inbox, unless it has a place there.
     fn add(&mut self, cx: &mut Context, inbox: u64, caller: Caller, patience: Duration, deadline: Instant) {
-        // Callers that come after a pause inherit no turn from earlier ones.
-        if !self.lines.contains_key(&inbox)
-            && let Some(queue) = cx.inboxes.get_mut(inbox).filter(|queue| queue.count_jobs() == 0)
-        {
-            queue.no_jobs_until = Instant::ZERO;
-        }
         let line = self.lines.entry(inbox).or_default();
         if let Some(waiting) = line.waiting.iter_mut().find(|waiting| waiting.caller == caller) {
             waiting.deadline = deadline;
@@ -130,8 +128,7 @@ impl Callers {
         let Some(line) = self.lines.get_mut(&inbox) else { return false };
         let before = line.offers.len();
         line.offers.retain(|offer| !matches(offer.caller, offer.until));
-        let kept = line.offers.iter().filter(|offer| offer.keeps_slot).count();
-        if cx.inboxes.get_mut(inbox).is_some_and(|queue| queue.keep_slots(kept)) {
+        if cx.inboxes.get_mut(inbox).is_some_and(|queue| queue.keep_slots(cx.now, line.kept())) {
             cx.ready.push(Ready::Inbox(inbox));
         }
         line.offers.len() < before
@@ -266,13 +263,19 @@ impl Responder {
     /// Passes the slot of a request that has ended on to the caller that has waited longest.
     pub(super) fn pass_slot_on(&mut self, cx: &mut Context, ended: &OpenRequest) {
         let inbox = ended.inbox;
-        let Some(line) = self.callers.lines.get(&inbox) else { return };
-        let Some(queue) = cx.inboxes.get_mut(inbox) else { return };
-        if ended.call.is_none() {
-            // A told job gets its deadline when it starts.
-            let taken = TIMEOUT_MAX.saturating_sub(ended.deadline.since(cx.now));
-            queue.no_jobs_until = queue.no_jobs_until.max(cx.now + taken * 2);
+        let Some(queue) = cx.inboxes.get_mut(inbox).filter(|queue| !queue.is_turn_of_jobs(cx.now)) else {
+            return;
+        };
+        let has_jobs = queue.count_jobs() > 0;
+        // A caller that has all slots is in no line, and a job would start before its next request arrives.
+        if let Some(patience) =
+            ended.patience.filter(|_| has_jobs && queue.first_request(&self.requests).is_none())
+        {
+            self.callers.add(cx, inbox, (ended.from, ended.topic.raw()), patience, Instant::ZERO);
         }
+        let (Some(line), Some(queue)) = (self.callers.lines.get(&inbox), cx.inboxes.get_mut(inbox)) else {
+            return;
+        };
         let Some(at) = line.next(cx.now, queue) else { return };
         let first = line.waiting[at];
         let next = queue.first_request(&self.requests).and_then(|id| Some((id, self.requests.get(id)?)));
@@ -281,13 +284,10 @@ impl Responder {
             Some(_) => next.from == first.caller.0,
             None => id < first.since && ended.patience.is_some(),
         });
-        // An offered request goes to the front of the queue, so a told job would never start while callers wait.
-        let is_turn_of_job =
-            ended.patience.is_some() && queue.count_jobs() > 0 && queue.no_jobs_until <= cx.now;
-        if is_behind || is_turn_of_job {
+        if is_behind {
             return;
         }
-        let keeps_slot = cx.now.since(queue.last_start()) > first.patience;
+        let keeps_slot = has_jobs || cx.now.since(queue.last_start()) > first.patience;
         let (caller, total) = ((ended.from, ended.topic.raw()), queue.slots_per_member());
         if let Some(patience) = ended.patience
             && cx.now.since(ended.received) > patience / 2
@@ -313,7 +313,7 @@ impl Responder {
         let free = u16::try_from(free).unwrap_or(u16::MAX).max(1);
         let until = cx.now + patience;
         line.offers.push(Offer { caller, until, keeps_slot });
-        queue.keep_slots(line.offers.iter().filter(|offer| offer.keeps_slot).count());
+        queue.keep_slots(cx.now, line.kept());
         let total = queue.slots_per_member();
         send_slots(cx, caller, free, total);
         self.callers.check_by(until);

@@ -33,8 +33,8 @@ mod callers;
 /// Messages of `Busy` errors.
 const OVERLOADED: &str = "its queue is full";
 const LEAVING: &str = "it is leaving the cluster";
-/// Maximum time for which a request is stored, whatever the caller specifies.
-const TIMEOUT_MAX: Duration = Duration::from_secs(3_600);
+/// The time left for a one-way job, which has no deadline: thirty years.
+const JOB_TIME: Duration = Duration::from_secs(30 * 365 * 24 * 3_600);
 
 /// A response to a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -111,7 +111,7 @@ impl Responder {
             schema,
             body: Bytes::new(),
             received: cx.now,
-            deadline: cx.now + TIMEOUT_MAX,
+            deadline: cx.now + JOB_TIME,
             trace: None,
             inbox,
             is_active: false,
@@ -122,7 +122,7 @@ impl Responder {
         };
         self.requests.add(id, open);
         if let Some(queue) = cx.inboxes.get_mut(inbox) {
-            queue.on_started(cx.now, from);
+            queue.on_started(cx.now, from, true);
         }
         let request = self.requests.start(id).and_then(|started| started.request);
         Delivery::Message(Message { request, ..message })
@@ -346,6 +346,13 @@ impl Responder {
         self.requests.ids().next().map(RequestId)
     }
 
+    /// Returns the number of the program's handlers that run, and are not cancelled.
+    pub(crate) fn count_running(&self, cx: &Context) -> usize {
+        let is_running =
+            |it: &&OpenRequest| it.is_active && !it.has_response && Some(it.inbox) != cx.served_while_leaving;
+        self.requests.ids().filter_map(|id| self.requests.get(id)).filter(is_running).count()
+    }
+
     /// Returns the number of requests that wait for a handler.
     pub(crate) fn count_queued(&self) -> usize {
         self.requests.queued().count()
@@ -402,7 +409,7 @@ impl Responder {
         let caller = (from, topic);
         let was_offered = terms.is_some() && self.callers.end_offers(cx, inbox, |to, _| to == caller);
         let (now, id) = (cx.now, cx.next_id());
-        let deadline = now + timeout.min(TIMEOUT_MAX);
+        let deadline = now + timeout;
         if let Some(terms) = terms
             && self.returns_at_once(cx, inbox, caller, terms.patience(), deadline)
             && self.send_back(cx, inbox, caller, call, terms.patience(), deadline)
@@ -494,11 +501,6 @@ impl Responder {
 
     pub(crate) fn handle_timeout(&mut self, cx: &mut Context) {
         while let Some(id) = self.requests.next_expired(cx.now) {
-            if let Some(&OpenRequest { call: None, inbox, from, .. }) = self.requests.get(id)
-                && !self.was_reported(id)
-            {
-                cx.discard(Discard::JobDropped(inbox), from, 1, &"a handler is cancelled after an hour");
-            }
             self.cancel_request(cx, id);
         }
         self.check_callers(cx);
@@ -548,7 +550,7 @@ impl Responder {
         } else {
             inbox.latency.add(cx.now.since(request.received));
             self.callers.record_job(cx.now, inbox, request);
-            if inbox.on_answered(request.from) {
+            if inbox.on_answered(cx.now, request.from, request.call.is_none()) {
                 cx.ready.push(Ready::Inbox(request.inbox));
             }
             self.pass_slot_on(cx, request);

@@ -37,7 +37,7 @@ mod write;
 
 pub(crate) use self::compare::{Difference, compare};
 #[cfg(feature = "json")]
-pub(crate) use self::observers::find_non_finite;
+pub(crate) use self::observers::find_false_nulls;
 use self::parse::NESTING_MAX;
 pub(crate) use self::parse::Parts;
 pub use self::sender::SenderSchema;

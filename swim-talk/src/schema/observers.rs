@@ -24,35 +24,41 @@ pub(super) fn follows<T: Serialize>(value: &T, guide: Guide<'_>) -> bool {
     !follower.has_left
 }
 
-/// Returns the infinities and NaNs in a value, for which JSON has no text, each with a hash of the fields and variants that lead
-/// to it. They are sorted, so the order of a hash map does not matter.
+/// Returns the parts of a value that JSON can only write as `null`: infinities, NaNs, and `Some` of what is `null` itself. Each has
+/// a hash of the fields and variants that lead to it. They are sorted, so the order of a hash map does not matter.
 #[cfg(feature = "json")]
-pub(crate) fn find_non_finite<T: Serialize>(value: &T) -> Vec<(u64, &'static str)> {
-    struct NonFinite(Vec<(u64, &'static str)>);
+pub(crate) fn find_false_nulls<T: Serialize>(value: &T) -> Vec<(u64, &'static str)> {
+    struct FalseNulls(Vec<(u64, &'static str)>);
 
-    impl Observer for NonFinite {
-        type At = u64;
+    impl Observer for FalseNulls {
+        /// With whether the last step was into a `Some`.
+        type At = (u64, bool);
         const IS_TEXT: bool = true;
 
-        fn step(&mut self, path: u64, step: Step) -> Result<u64> {
-            Ok(match step {
-                Step::Field(index, _) | Step::Variant(index, _) => roll(!path, index as u64),
-                _ => path,
-            })
+        fn step(&mut self, (path, is_in_some): Self::At, step: Step) -> Result<Self::At> {
+            match step {
+                Step::Field(index, _) | Step::Variant(index, _) => {
+                    return Ok((roll(!path, index as u64), false));
+                }
+                Step::Option(false) if is_in_some => self.0.push((path, "`Some(None)`")),
+                Step::End(0) if is_in_some => self.0.push((path, "`Some(())`")),
+                _ => {}
+            }
+            Ok((path, matches!(step, Step::Option(true))))
         }
 
-        fn on_float(&mut self, path: u64, value: f64) {
+        fn on_float(&mut self, (path, _): Self::At, value: f64) {
             if value.is_nan() {
-                self.0.push((path, "NaN"));
+                self.0.push((path, "the number NaN"));
             } else if value.is_infinite() {
-                self.0.push((path, if value > 0.0 { "inf" } else { "-inf" }));
+                self.0.push((path, if value > 0.0 { "the number inf" } else { "the number -inf" }));
             }
         }
     }
 
-    let mut found = NonFinite(Vec::new());
+    let mut found = FalseNulls(Vec::new());
     // The encoding reports an error of the value itself.
-    let _error = observe(value, &mut found, 0);
+    let _error = observe(value, &mut found, (0, false));
     found.0.sort_unstable();
     found.0
 }

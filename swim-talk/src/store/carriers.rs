@@ -4,7 +4,7 @@
 //! |---|---|---|
 //! | register `talk/store` | the owner's version | the [`Owner`] of each step |
 //! | publication | an update from the owner | [`Received::Update`] |
-//! | call | a request; updates in the response | [`Received::Request`]; [`Received::Update`] |
+//! | call | a request; updates in the response | [`Received::Query`]; [`Received::Update`] |
 //! | datagram | offers of departed owners' values; their restarts | [`Received::Offers`]; [`Received::Restarts`] |
 //! | broadcast | the id of a pruned owner | [`Received::Prune`] |
 
@@ -20,14 +20,15 @@ use crate::store::REGISTER;
 use crate::store::copies::Membership;
 use crate::store::copy::{Input, Owner, Record, RunEpoch};
 use crate::store::replica::Version;
-use crate::store::wire::{Offer, Part, Request, Restart};
+use crate::store::wire::{Offer, Part, Query, Restart};
+use crate::subscriptions::can_talk;
 
 /// A message about key-values from another member.
 pub(super) enum Received {
     /// A complete update, and the input that it is for the copy.
     Update(Part, Input),
-    /// A request for updates, and whether it is only for their versions; `None` if it is malformed.
-    Request(RequestId, Option<(Request, bool)>),
+    /// `None` if it is malformed.
+    Query(RequestId, MemberId, Option<Query>),
     Offers {
         from: MemberId,
         offers: Vec<Offer>,
@@ -44,7 +45,7 @@ impl Received {
     /// Translates a message of the topic: a request, a broadcast or a publication.
     pub(super) fn from_message(cx: &Context, message: &Message) -> Self {
         if let Some(request) = message.request {
-            return Self::Request(request.id, Request::decode(&message.body));
+            return Self::Query(request.id, message.from, Query::decode(&message.body));
         }
         // Only broadcasts have a stamp, and no update is as short as an id.
         if message.stamp.is_some()
@@ -94,9 +95,20 @@ impl Received {
     }
 }
 
-/// Sets this member's register: `run (u64) · number (u64)`.
-pub(super) fn announce(cx: &mut Context, version: Version) -> Result<(), RegisterError> {
-    cx.node.set(cx.now, REGISTER, &[version.run.to_be_bytes(), version.number.to_be_bytes()].concat())
+/// Sets this member's register: `run (u64) · number (u64)`, and a further byte while its store is new.
+pub(super) fn announce(cx: &mut Context, version: Version, is_new: bool) -> Result<(), RegisterError> {
+    let flag: &[u8] = if is_new { &[1] } else { &[] };
+    cx.node.set(cx.now, REGISTER, &[&version.run.to_be_bytes(), &version.number.to_be_bytes(), flag].concat())
+}
+
+/// Returns whether a member has a store that is not new, so that it has the values of departed members.
+pub(super) fn is_complete(member: &Member<'_>) -> bool {
+    member.register(REGISTER).is_some_and(|value| value.len() == 2 * size_of::<u64>())
+}
+
+/// Returns the other live members whose stores this one can reach.
+pub(super) fn holders(cx: &Context) -> impl Iterator<Item = Member<'_>> + Clone {
+    cx.node.members().skip(1).filter(|member| member.register(REGISTER).is_some() && can_talk(member))
 }
 
 /// Returns the version in a member's register.

@@ -131,10 +131,6 @@ impl Copies {
         self.entries.get(&owner)?.name.as_ref()
     }
 
-    pub(super) fn len(&self) -> usize {
-        self.entries.len()
-    }
-
     pub(super) fn iter(&self) -> impl Iterator<Item = (MemberId, &Replica)> {
         let held = self.entries.iter().filter(|(_, entry)| entry.copy.has_values());
         held.map(|(&owner, entry)| (owner, &entry.replica))
@@ -173,6 +169,22 @@ impl Copies {
     pub(super) fn offer(&self, now: Instant, owner: MemberId) -> Option<Offer> {
         let Entry { copy, replica, .. } = self.entries.get(&owner)?;
         Some(Offer { owner, version: copy.version, provenance: copy.provenance(now), bytes: replica.bytes() })
+    }
+
+    /// Returns the offers of all copies that are not empty.
+    pub(super) fn offer_all(&self, now: Instant) -> Vec<Offer> {
+        self.iter()
+            .filter(|(_, replica)| replica.len() > 0)
+            .filter_map(|(owner, _)| self.offer(now, owner))
+            .collect()
+    }
+
+    /// Returns whether an offer has changes of a live owner that are missing here.
+    pub(super) fn lacks_live(&self, members: &impl Membership, offer: &Offer) -> bool {
+        let owner = members.owner(offer.owner);
+        matches!(owner, Owner::Live(_))
+            && !owner.has_restarted_since(offer.version.run, offer.provenance.epoch)
+            && !self.copy(offer.owner).has_reached(offer.version)
     }
 
     /// Returns the updates that the sender of a request lacks.

@@ -619,7 +619,7 @@ impl Owner {
         self.record()?.announced
     }
 
-    fn has_restarted_since(self, run: u64, epoch: Option<RunEpoch>) -> bool {
+    pub(super) fn has_restarted_since(self, run: u64, epoch: Option<RunEpoch>) -> bool {
         self.record().is_some_and(|record| record.start().supersedes(run, epoch))
     }
 }

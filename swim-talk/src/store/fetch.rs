@@ -5,12 +5,14 @@
 //!  │ Request: versions of its copies ► │
 //!  │ ◄──── Part, Part … of each update │  applied once it is complete
 //! ```
+//!
+//! A store is *new* until a member whose store is not has sent all that it has, with the values of departed members. Its register says
+//! so. If all stores are new, one response suffices, and the first store of a cluster needs none.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use bytes::Bytes;
 use swim_core::internal::NodeInternals as _;
 use swim_core::{Epoch, Instant, MemberId};
 
@@ -18,11 +20,11 @@ use crate::calls::{CallEvent, CallOptions};
 use crate::context::Context;
 use crate::dest::Dest;
 use crate::message::CallId;
-use crate::store::carriers::Received;
+use crate::store::carriers::{Received, announced, holders, is_complete};
 use crate::store::copies::Copies;
 use crate::store::replica::{Change, Version, keys_max};
-use crate::store::wire::{Part, Request};
-use crate::store::{Services, StoreView, TOPIC, has_restarted, is_due};
+use crate::store::wire::{Part, Query, Request};
+use crate::store::{Services, TOPIC, has_restarted, is_due};
 
 /// Time in which a change that was announced usually arrives without a request.
 const USUAL_DELAY: Duration = Duration::from_millis(100);
@@ -42,10 +44,11 @@ const WANTED_ATTEMPTS: u32 = 12;
 /// Maximum number of such versions.
 const WANTED_MAX: usize = 4_096;
 
-/// Returns another live member with a store.
+/// Returns another live member with a store, preferably one whose store is not new.
 pub(super) fn random_holder(cx: &mut Context) -> Option<MemberId> {
     let random = cx.node.random();
-    let mut others = cx.node.members().skip(1).filter(StoreView::is_published_by);
+    let has_complete = holders(cx).any(|member| is_complete(&member));
+    let mut others = holders(cx).filter(|member| !has_complete || is_complete(member));
     let at = usize::try_from(random.checked_rem(others.clone().count() as u64)?).ok()?;
     others.nth(at).map(|member| member.name().id())
 }
@@ -53,12 +56,12 @@ pub(super) fn random_holder(cx: &mut Context) -> Option<MemberId> {
 pub(super) fn send(
     services: &mut Services<'_>,
     to: MemberId,
-    request: Bytes,
+    query: &Query,
     timeout: Duration,
 ) -> Option<CallId> {
     // After a failure, another member is asked.
     let options = CallOptions::new().in_parts().timeout(timeout).wait_for_handler(Duration::ZERO);
-    services.calls.ask(services.cx, Dest::One(to), TOPIC, request, options).ok()
+    services.calls.ask(services.cx, Dest::One(to), TOPIC, query.encode(), options).ok()
 }
 
 #[derive(Default)]
@@ -66,7 +69,7 @@ pub(super) struct Fetcher {
     /// Owners whose last changes are missing here.
     behind: BTreeMap<MemberId, Retry>,
     call: Option<OpenCall>,
-    /// Whether a member has sent all that it had, including the values of failed members, and no live owner was left to ask.
+    /// Cleared while the store is new.
     has_joined: bool,
 }
 
@@ -103,6 +106,9 @@ struct OpenCall {
     to: MemberId,
     /// Owners for which this call counts as an attempt.
     owners: Vec<MemberId>,
+    /// Whether it asks for all that the callee has, and the run of the callee's store if that was complete.
+    wants_others: bool,
+    complete_run: Option<u64>,
     /// Version of the copy of the callee's own values at the time of the request.
     last_version: Option<Version>,
     last_part: Instant,
@@ -125,8 +131,8 @@ impl Retry {
         Self { epoch, due, attempts: 0, reason, source: None, needs: None }
     }
 
-    fn is_needed(&self, cx: &Context, copies: &Copies, owner: MemberId) -> bool {
-        let is_behind = copies.is_behind(cx, owner);
+    fn is_needed(&self, cx: &Context, copies: &Copies, owner: MemberId, is_new: bool) -> bool {
+        let is_behind = copies.is_behind(cx, owner) || is_new && cx.is_live(owner);
         match self.reason {
             Reason::Announced | Reason::Refused(_) => is_behind,
             Reason::Wanted(_) => is_behind || self.attempts < WANTED_ATTEMPTS,
@@ -199,6 +205,8 @@ impl Fetcher {
 
     /// Ends all refusals, because a limit has risen. Those copies count as behind until a new response decides.
     pub(super) fn end_refusals(&mut self) {
+        // No register shows which values of departed members were refused.
+        self.has_joined = false;
         for retry in self.behind.values_mut() {
             if matches!(retry.reason, Reason::Refused(_)) {
                 retry.reason = Reason::Announced;
@@ -250,9 +258,14 @@ impl Fetcher {
         self.behind.get(&owner).is_some_and(|retry| matches!(retry.reason, Reason::Refused(_)))
     }
 
-    /// Returns whether the first response, with the values of departed members, is still arriving.
-    pub(super) fn is_joining(&self) -> bool {
-        !self.has_joined && self.call.is_some()
+    pub(super) fn is_new(&self) -> bool {
+        !self.has_joined
+    }
+
+    /// Completes a new store that has nobody to ask.
+    pub(super) fn review(&mut self, cx: &Context) {
+        self.has_joined =
+            self.has_joined || cx.node.contact().knows_cluster() && holders(cx).next().is_none();
     }
 }
 
@@ -272,7 +285,9 @@ impl Fetcher {
         // The second attempt follows at once if no request can be sent.
         while self.call.is_none() && is_due(self.next_deadline(), now) {
             let cx = &mut *services.cx;
-            self.behind.retain(|&owner, retry| retry.due > now || retry.is_needed(cx, copies, owner));
+            self.behind.retain(|&owner, retry| {
+                retry.due > now || retry.is_needed(cx, copies, owner, !self.has_joined)
+            });
             let Some((first, retry)) = self.due(now).min_by_key(|(_, retry)| retry.due) else { return };
             let callee = retry.callee(cx, first);
             let mut owners = Vec::new();
@@ -283,12 +298,15 @@ impl Fetcher {
             }
             let request = self.compose(now, copies, &owners);
             if let Some(to) = callee.or_else(|| random_holder(cx))
-                && let Some(id) = send(services, to, request.encode(), TIMEOUT)
+                && let Some(id) = send(services, to, &Query::Updates(request), TIMEOUT)
             {
+                let complete = services.cx.node.member_by_id(to).filter(is_complete);
                 self.call = Some(OpenCall {
                     id,
                     to,
                     owners,
+                    wants_others: !self.has_joined,
+                    complete_run: complete.and_then(|it| announced(&it)).map(|version| version.run),
                     last_version: copies.last_version(to),
                     last_part: now,
                     stalls_at: now + STALLED,
@@ -381,22 +399,18 @@ impl Fetcher {
                 matches!(fetched, Some(Fetched::TooLarge(..) | Fetched::Received(Received::Malformed)));
             if is_last || has_failed {
                 calls.cancel(cx, call.id.0);
+                let (to, has_all, complete_run) =
+                    (call.to, call.wants_others && !has_failed, call.complete_run);
+                // Another process may have responded, whose store is new.
+                let is_same = |run| copies.version(to).is_some_and(|it| it.run == run) || self.is_refused(to);
+                self.has_joined |=
+                    has_all && (complete_run.is_some_and(is_same) || !holders(cx).any(|it| is_complete(&it)));
                 self.end_call(cx);
-                // A callee that lacks the store of a live owner may be new, too, and lack the departed ones as well.
-                self.has_joined = self.has_joined || !has_failed && !self.has_unasked_owner(cx, copies);
             }
             if fetched.is_some() {
                 return fetched;
             }
         }
-    }
-
-    /// Returns whether the whole store of a live owner is missing, and that owner has not been asked for it yet.
-    fn has_unasked_owner(&self, cx: &Context, copies: &Copies) -> bool {
-        self.behind.iter().any(|(&owner, retry)| {
-            let is_refused = matches!(retry.reason, Reason::Refused(_));
-            retry.attempts <= 1 && !is_refused && cx.is_live(owner) && copies.get(owner).is_none()
-        })
     }
 }
 

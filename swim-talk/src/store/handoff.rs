@@ -1,6 +1,14 @@
-//! Finds out, for a member that flushes or leaves, which other members have its last change.
+//! Finds out, for a member that flushes or leaves, which other members have its values.
 //!
-//! It requests that change from each of them, as if it were missing. Only a member that has it responds with a part.
+//! ```text
+//!  member                                          holder: another member with a store
+//!  │ Query, at a leave with all its copies ──────► │ fetches what it lacks
+//!  │ ◄─────────────────────────────── Confirmation │ repeated until it has all
+//! ```
+//!
+//! * **All holders get a change** of this member, up to a limit on their number.
+//! * **One holder gets the copies** of a member that leaves, also those of departed owners. A few are asked for that, its *heirs*.
+//! * **No holder is not all holders.** If other members stay, the wait for a store to open ends with an error.
 //!
 //! Copies are in memory only, so a confirmation ends with the process that gave it. A member that is leaving says so in
 //! its response, and another one is asked in its place.
@@ -13,32 +21,34 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use swim_core::internal::NodeInternals as _;
-use swim_core::{Epoch, Instant, Member, MemberId};
+use swim_core::{Epoch, Instant, MemberId};
 
 use crate::calls::CallEvent;
 use crate::context::Context;
 use crate::message::CallId;
-use crate::store::copies::Copies;
+use crate::store::carriers::{holders, is_complete};
 use crate::store::fetch::send;
 use crate::store::replica::Version;
-use crate::store::wire::{Part, Request};
-use crate::store::{Services, StoreView, has_restarted, is_due};
+use crate::store::wire::{Confirmation, Offer, Query};
+use crate::store::{Services, StoreView, has_restarted};
 use crate::subscriptions::is_leaving;
 
 /// Pause after the first request to a member, doubled after each further one. Requests share a slow link with the values.
 const PAUSE: Duration = Duration::from_millis(10);
 const PAUSE_MAX: Duration = Duration::from_millis(250);
-/// Limit of a request. A peer that cannot tell versions alone responds with the values, of which the first part has up to 1 MiB.
+/// Limit of a request.
 const TIMEOUT: Duration = Duration::from_secs(8);
-/// Time for which the only holder is awaited after its restart, until its store is known. Its registers follow its new epoch,
-/// and its program may need a moment to open the store.
-const REOPEN_TIME: Duration = Duration::from_secs(2);
+/// Time for which a store is awaited if there is none: its member may be starting or restarting.
+const OPENING_TIME: Duration = Duration::from_secs(3);
+/// Number of heirs. The others stand in for one that is slow or has crashed.
+const HEIRS: usize = 3;
 
-/// A change that others must confirm.
+/// What others must confirm.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) struct Wanted {
-    pub(super) number: u64,
-    /// Maximum number of members to ask.
+    /// A change of this member.
+    pub(super) number: Option<u64>,
+    /// Maximum number of members to ask for it.
     pub(super) holders: usize,
 }
 
@@ -54,29 +64,48 @@ pub(super) struct Handoff {
     leaving: BTreeMap<MemberId, Epoch>,
     /// [`Node::internal_version`](swim_core::Node::internal_version) and the limit with which they were chosen.
     chosen: Option<(u64, usize)>,
-    /// Time until which restarted members without a store count as holders.
-    awaited_until: Option<Instant>,
+    /// The copies that this member has had at the start of its leave.
+    estate: Vec<Offer>,
+    vacancy: Vacancy,
+}
+
+/// The wait for a first holder.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+enum Vacancy {
+    #[default]
+    None,
+    Until(Instant),
+    Over,
 }
 
 struct Holder {
     epoch: Epoch,
-    /// Number of the last change that it is known to have; 0 for the empty store of this run.
+    /// Number of the last change that it is known to have; 0 if it has no values of an earlier run.
     confirmed: Option<u64>,
-    /// Set if it is known to lack the wanted change, unlike a member that has not responded.
-    is_behind: bool,
+    role: Role,
     state: State,
     pause: Duration,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Role {
+    Holder,
+    Heir,
+    /// It has the estate.
+    Successor,
 }
 
 #[derive(Clone, Copy)]
 enum State {
     Idle,
-    Asking(CallId),
+    /// With whether the request lists the estate.
+    Asking(CallId, bool),
     PausedUntil(Instant),
     /// It has responded that it is leaving.
     Leaving,
 }
 
+/// Queries.
 impl Handoff {
     /// Returns the members that were asked for a change, and have not confirmed it.
     pub(super) fn lacking(&self, number: u64) -> impl Iterator<Item = MemberId> {
@@ -86,14 +115,31 @@ impl Handoff {
             .map(|(&member, _)| member)
     }
 
-    /// Returns whether one of the members that are asked has a change.
-    pub(super) fn has_holder(&self, number: u64) -> bool {
-        self.holders.values().any(|holder| holder.confirmed >= Some(number))
+    /// Returns the heirs, unless one of them has the estate.
+    pub(super) fn awaited_heirs(&self) -> impl Iterator<Item = MemberId> {
+        let is_done = self.holders.values().any(|holder| holder.role == Role::Successor);
+        self.holders
+            .iter()
+            .filter(move |(_, it)| !is_done && it.role == Role::Heir)
+            .map(|(&member, _)| member)
     }
 
-    /// Returns whether members are asked, and each one is known to lack the wanted change.
-    pub(super) fn are_all_behind(&self) -> bool {
-        !self.holders.is_empty() && self.holders.values().all(|holder| holder.is_behind)
+    pub(super) fn has_holders(&self) -> bool {
+        !self.holders.is_empty()
+    }
+
+    pub(super) fn has_estate(&self) -> bool {
+        !self.estate.is_empty()
+    }
+
+    /// Returns whether a store may still open in time.
+    pub(super) fn awaits_holder(&self) -> bool {
+        self.vacancy != Vacancy::Over
+    }
+
+    /// Returns whether another live member does not leave.
+    pub(super) fn does_any_stay(&self, cx: &Context) -> bool {
+        cx.node.members().skip(1).any(|it| !is_leaving(&it) && !self.leaving.contains_key(&it.name().id()))
     }
 
     /// Returns whether a member has confirmed a change, and is not known to have restarted since.
@@ -105,31 +151,34 @@ impl Handoff {
     pub(super) fn next_deadline(&self) -> Option<Instant> {
         let paused = self.holders.values().filter_map(|holder| match holder.state {
             State::PausedUntil(until) => Some(until),
-            State::Idle | State::Asking(_) | State::Leaving => None,
+            State::Idle | State::Asking(..) | State::Leaving => None,
         });
-        paused.chain(self.awaited_until).min()
+        paused.chain(if let Vacancy::Until(until) = self.vacancy { Some(until) } else { None }).min()
+    }
+}
+
+/// Requests.
+impl Handoff {
+    pub(super) fn on_leave(&mut self, estate: Vec<Offer>) {
+        self.estate = estate;
+        self.chosen = self.chosen.map(|(_, limit)| (0, limit));
     }
 
-    /// Reads responses, and sends the requests that are due. Without a wanted change, it cancels all.
-    pub(super) fn poll(
-        &mut self,
-        services: &mut Services<'_>,
-        copies: &Copies,
-        run: u64,
-        wanted: Option<Wanted>,
-    ) {
+    /// Reads responses, and sends the requests that are due. If nothing is wanted, it cancels all.
+    pub(super) fn poll(&mut self, services: &mut Services<'_>, run: u64, wanted: Option<Wanted>) {
         let Some(Wanted { number, holders }) = wanted else {
             if self.chosen.take().is_some() {
-                self.awaited_until = None;
+                self.vacancy = Vacancy::None;
                 for holder in self.holders.values_mut() {
                     holder.stop(services);
                 }
             }
             return;
         };
-        self.choose_holders(services, copies, holders);
+        self.choose_holders(services, if number.is_some() { holders } else { HEIRS });
+        let has_successor = self.awaited_heirs().next().is_none();
         for (&member, holder) in &mut self.holders {
-            holder.poll(services, member, Version { run, number });
+            holder.poll(services, member, (run, number), if has_successor { &[] } else { &self.estate });
             if holder.confirmed > self.confirmed {
                 self.confirmed = holder.confirmed;
                 self.confirmed_by.clear();
@@ -145,115 +194,130 @@ impl Handoff {
         if self.chosen.is_none() {
             // At once, or a flush would find no member that lacks the change. The new ones cannot have responded yet.
             self.holders.retain(|_, holder| !matches!(holder.state, State::Leaving));
-            self.poll(services, copies, run, wanted);
+            return self.poll(services, run, wanted);
+        }
+        let cx = &*services.cx;
+        self.vacancy = match self.vacancy {
+            _ if self.has_holders() || cx.is_joining() => Vacancy::None,
+            Vacancy::None => Vacancy::Until(vacant_since(cx) + OPENING_TIME),
+            vacancy => vacancy,
+        };
+        if matches!(self.vacancy, Vacancy::Until(until) if until <= cx.now) {
+            self.vacancy = Vacancy::Over;
         }
     }
 
-    /// Drops the members that have departed or restarted, and adds others up to the limit.
-    fn choose_holders(&mut self, services: &mut Services<'_>, copies: &Copies, limit: usize) {
+    /// Drops the members that have departed or restarted, adds others up to the limit, and chooses the heirs among them.
+    fn choose_holders(&mut self, services: &mut Services<'_>, limit: usize) {
         let chosen = Some((services.cx.node.internal_version(), limit));
-        if self.chosen == chosen && !is_due(self.awaited_until, services.cx.now) {
+        if self.chosen == chosen {
             return;
         }
         self.chosen = chosen;
-        let mut former = Vec::new();
         self.holders.retain(|&member, holder| {
             let is_kept = is_holder(services.cx, member, holder.epoch);
             if !is_kept {
                 holder.stop(services);
-                former.push(member);
             }
             is_kept
         });
-        self.leaving.retain(|&member, &mut epoch| is_holder(services.cx, member, epoch));
-        let local = services.cx.id;
-        for member in services.cx.node.members().filter(keeps_copies) {
-            if self.holders.len() >= limit {
-                break;
-            }
-            if member.name().id() != local && !self.leaving.contains_key(&member.name().id()) {
+        let cx = &*services.cx;
+        self.leaving.retain(|&member, &mut epoch| is_holder(cx, member, epoch));
+        // A member that leaves is owed nothing. Otherwise many scripts that end at once would all wait for each other.
+        let mut candidates: Vec<_> =
+            holders(cx).filter(|it| !is_leaving(it) && !self.leaving.contains_key(&it.name().id())).collect();
+        candidates.sort_by_key(|member| !is_complete(member));
+        let mut heirs = self.holders.values().filter(|holder| holder.role != Role::Holder).count();
+        for member in candidates {
+            if self.holders.len() < limit {
                 self.holders.entry(member.name().id()).or_insert_with(|| Holder::new(member.epoch()));
             }
-        }
-        self.awaited_until = None;
-        if self.holders.is_empty() {
-            // Also those that were never asked. The copy of a member's values outlasts its restart, and shows that it had a store.
-            let owners = copies.iter().map(|(owner, _)| owner);
-            former.extend(owners.filter(|&owner| owner != local && services.cx.is_live(owner)));
-            self.await_restarted(services.cx, &former);
-        }
-    }
-
-    /// Keeps asking the former holders that have just restarted. Without any holder, a flush would succeed at once.
-    fn await_restarted(&mut self, cx: &Context, former: &[MemberId]) {
-        for &id in former {
-            if let Some(until) = cx.node.restarted_at(id).map(|at| at + REOPEN_TIME).filter(|&at| cx.now < at)
-                && let Some(member) = cx.node.member_by_id(id).filter(|it| cx.is_live(id) && !is_leaving(it))
-                && !self.leaving.contains_key(&id)
+            if let Some(holder) = self.holders.get_mut(&member.name().id())
+                && holder.role == Role::Holder
+                && heirs < HEIRS
+                && !self.estate.is_empty()
             {
-                self.holders.insert(id, Holder { is_behind: true, ..Holder::new(member.epoch()) });
-                self.awaited_until = Some(self.awaited_until.map_or(until, |first| first.min(until)));
+                holder.role = Role::Heir;
+                heirs += 1;
             }
         }
     }
 }
 
-/// A member that leaves is owed nothing. Otherwise many scripts that end at once would all wait for each other.
-fn keeps_copies(member: &Member<'_>) -> bool {
-    StoreView::is_published_by(member) && !is_leaving(member)
+/// Returns the time from which a store is awaited. A member that has been alone for long does not wait.
+fn vacant_since(cx: &Context) -> Instant {
+    if cx.node.members().len() > 1 { cx.now } else { last_departure(cx).unwrap_or(Instant::ZERO) }
+}
+
+/// Returns the time at which the last member with a store has left or failed.
+pub(super) fn last_departure(cx: &Context) -> Option<Instant> {
+    cx.node.departed().filter(StoreView::is_published_by).map(|member| member.since()).max()
 }
 
 fn is_holder(cx: &Context, member: MemberId, epoch: Epoch) -> bool {
     cx.is_live(member)
-        && cx.node.member_by_id(member).is_some_and(|known| known.epoch() == epoch && keeps_copies(&known))
+        && cx.node.member_by_id(member).is_some_and(|known| known.epoch() == epoch && !is_leaving(&known))
 }
 
 impl Holder {
     fn new(epoch: Epoch) -> Self {
-        Self { epoch, confirmed: None, is_behind: false, state: State::Idle, pause: Duration::ZERO }
+        Self { epoch, confirmed: None, role: Role::Holder, state: State::Idle, pause: Duration::ZERO }
     }
 
-    fn poll(&mut self, services: &mut Services<'_>, member: MemberId, wanted: Version) {
+    /// `wanted` is the run of this member's store, and the number of the change that is awaited.
+    fn poll(
+        &mut self,
+        services: &mut Services<'_>,
+        member: MemberId,
+        wanted: (u64, Option<u64>),
+        estate: &[Offer],
+    ) {
         let Services { cx, calls, .. } = services;
+        let offers = if self.role == Role::Heir { estate } else { &[] };
         match self.state {
-            State::Asking(call) => {
+            State::Asking(call, lists_estate) => {
                 let Some(reply) = calls.next_reply(cx, call) else { return };
                 calls.cancel(cx, call.0);
                 // A call that has failed says nothing about the copy.
-                self.is_behind |= matches!(reply, CallEvent::Answer { .. } | CallEvent::End(_));
-                if let CallEvent::Answer { body, .. } = reply {
-                    if Part::is_marked_as_leaving(&body) {
-                        self.state = State::Leaving;
-                        return;
+                let confirmation = if let CallEvent::Answer { body, .. } = reply {
+                    Confirmation::decode(&body)
+                } else {
+                    None
+                };
+                match confirmation {
+                    Some(Confirmation { is_leaving: true, .. }) => return self.state = State::Leaving,
+                    Some(Confirmation { version, has_offered, .. }) => {
+                        self.on_response(version, wanted.0, lists_estate && has_offered)
                     }
-                    if let Some(part) = Part::decode(cx.now, &body)
-                        && part.update.to.run == wanted.run
-                    {
-                        self.confirmed = Some(part.update.to.number);
-                        self.is_behind = false;
-                        self.pause = Duration::ZERO;
-                    }
+                    None => {}
                 }
                 self.pause(cx.now);
             }
             State::Leaving => {}
             State::PausedUntil(until) if cx.now < until => {}
-            State::Idle | State::PausedUntil(_) if self.confirmed >= Some(wanted.number) => {
+            State::Idle | State::PausedUntil(_) if self.confirmed >= wanted.1 && offers.is_empty() => {
                 self.state = State::Idle;
             }
             State::Idle | State::PausedUntil(_) => {
-                let before = wanted.number.checked_sub(1).map(|number| Version { number, ..wanted });
-                let request =
-                    Request { known: alloc::vec![(*cx.id.as_bytes(), before)], wants_others: false };
-                match send(services, member, request.encode_for_versions(), TIMEOUT) {
+                match send(services, member, &Query::Confirmation(offers.into()), TIMEOUT) {
                     Some(call) => {
-                        self.state = State::Asking(call);
+                        self.state = State::Asking(call, !offers.is_empty());
                         // The call may have failed at once.
-                        self.poll(services, member, wanted);
+                        self.poll(services, member, wanted, estate);
                     }
                     None => self.pause(services.cx.now),
                 }
             }
+        }
+    }
+
+    fn on_response(&mut self, version: Option<Version>, run: u64, has_estate: bool) {
+        let confirmed = version.map_or(Some(0), |version| (version.run == run).then_some(version.number));
+        if confirmed > self.confirmed {
+            (self.confirmed, self.pause) = (confirmed, Duration::ZERO);
+        }
+        if has_estate {
+            self.role = Role::Successor;
         }
     }
 
@@ -263,10 +327,9 @@ impl Holder {
     }
 
     fn stop(&mut self, services: &mut Services<'_>) {
-        if let State::Asking(call) = self.state {
+        if let State::Asking(call, _) = self.state {
             services.calls.cancel(services.cx, call.0);
         }
-        self.is_behind = false;
         self.state = State::Idle;
         self.pause = Duration::ZERO;
     }

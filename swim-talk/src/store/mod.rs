@@ -20,17 +20,17 @@ use core::time::Duration;
 
 use bytes::Bytes;
 use swim_core::internal::NodeInternals as _;
-use swim_core::{Epoch, Instant, MemberId, Name, RegisterError, State};
+use swim_core::{Epoch, Instant, MemberId, Name, RegisterError};
 
 use crate::calls::Calls;
-use crate::context::{Context, Moment};
+use crate::context::Context;
 use crate::deadline::earliest;
 use crate::header::{Header, STORE_TOPIC as TOPIC};
 use crate::inbox::SubscribeOptions;
 use crate::message::{Delivery, InboxId};
 use crate::owners::mix;
 use crate::payload::Payload;
-use crate::responder::Responder;
+use crate::responder::{RawResponse, Responder};
 use crate::stats::count;
 use crate::store::carriers::Received;
 use crate::store::copies::{Applied, Comparison, Copies};
@@ -42,11 +42,12 @@ use crate::store::ready::Waiting;
 use crate::store::replica::{Change, Key, Replica, Update, Version};
 use crate::store::serve::Server;
 use crate::store::watch::Watches;
-use crate::store::wire::{Part, Request};
+use crate::store::wire::{Confirmation, Offer, Part, Query, Request};
 
 mod carriers;
 mod copies;
 mod copy;
+mod durability;
 mod fetch;
 mod handoff;
 mod offers;
@@ -57,6 +58,7 @@ mod types;
 mod watch;
 mod wire;
 
+pub(crate) use self::durability::HolderStatus;
 pub use self::ready::StoresWait;
 pub use self::replica::StoreView;
 pub use self::types::{StoreChange, StoreConfig, StoreError, StoreStatus, StoreUsage, StoreWrite};
@@ -77,8 +79,6 @@ const PUBLISHED_MAX: usize = 1 << 20;
 const REGISTER_INTERVAL: Duration = Duration::from_millis(200);
 /// Minimum time between two comparisons of all copies with the registers.
 const COMPARE_INTERVAL: Duration = Duration::from_millis(50);
-/// Time after a write in which a flush waits until the other members have it.
-const RECENT_WRITE: Duration = Duration::from_secs(60);
 
 /// Parts of messaging that the store uses.
 pub(crate) struct Services<'a> {
@@ -92,7 +92,8 @@ pub(crate) struct Store {
     inbox: InboxId,
     copies: Copies,
     unpublished: Unpublished,
-    opened: Moment,
+    /// Number of the last change that a flush has confirmed.
+    flushed: Option<u64>,
     fetcher: Fetcher,
     server: Server,
     offers: Offers,
@@ -107,7 +108,7 @@ pub(crate) struct Store {
 // `copies` has the values, and `handoff` the members that hold them.
 budgets!(Store {
     returns: [unpublished, fetcher, server, wanted, watches, waiting],
-    stays: [inbox, opened, copies, offers, handoff, compared]
+    stays: [inbox, flushed, copies, offers, handoff, compared]
 });
 
 /// Changes that were not sent to the other members yet.
@@ -117,11 +118,11 @@ struct Unpublished {
     /// Number of the last change that was sent.
     sent: u64,
     /// Time of the last write.
-    written: Option<Moment>,
+    written: Option<Instant>,
     /// Earliest time of the next message.
     next: Instant,
-    /// Number in the register, and earliest time to change it.
-    registered: u64,
+    /// Number in the register with whether the store is new, and earliest time to change them.
+    registered: (u64, bool),
     next_register: Instant,
 }
 
@@ -152,7 +153,7 @@ impl Store {
             inbox: InboxId(inbox),
             copies: Copies::new(config, cx.node.local().name().clone(), own),
             unpublished: Unpublished::default(),
-            opened: cx.moment(),
+            flushed: None,
             fetcher: Fetcher::default(),
             server: Server::default(),
             offers: Offers::default(),
@@ -162,6 +163,7 @@ impl Store {
             compared: Compared::default(),
             waiting: Waiting::default(),
         };
+        store.fetcher.review(cx);
         let opened =
             store.write(cx, initial).and_then(|()| store.publish_number(cx).map_err(StoreError::Register));
         if let Err(error) = opened {
@@ -183,13 +185,8 @@ impl Store {
         }
         write.changes.retain(|key, value| value.is_some() || own.get(key).is_some());
         if write.changes.is_empty() {
-            // Others may still have these keys from an earlier run. So a flush waits until the empty store has replaced that one.
-            if self.unpublished.written.is_none()
-                && cx.accepts_messages()
-                && cx.is_within(RECENT_WRITE, self.opened)
-            {
-                self.unpublished.written = Some(cx.moment());
-            }
+            // Others may still have these keys from an earlier run, which the empty store has to replace.
+            self.unpublished.written.get_or_insert(cx.now);
             return Ok(());
         }
         if !cx.accepts_messages() {
@@ -218,7 +215,7 @@ impl Store {
             return Err(StoreError::Full { max });
         }
         self.unpublished.keys.extend(update.changes.iter().map(|change| Key::clone(&change.key)));
-        self.unpublished.written = Some(cx.moment());
+        self.unpublished.written = Some(cx.now);
         self.copies.apply_own(update);
         Ok(())
     }
@@ -231,6 +228,7 @@ impl Store {
         self.fetcher.retry_refused(now, |_, _| true);
         if after.max_bytes > before.max_bytes || after.max_total_bytes > before.max_total_bytes {
             self.fetcher.end_refusals();
+            self.compared.version = 0;
         }
     }
 
@@ -287,66 +285,6 @@ impl Store {
         self.watches.next(id, &self.copies)
     }
 
-    /// Returns the number of the last change, if it is so recent that other members may still lack it.
-    pub(crate) fn recent_write(&self, cx: &Context) -> Option<u64> {
-        let written = self.unpublished.written?;
-        if cx.is_within(RECENT_WRITE, written) { Some(self.own_version(cx).number) } else { None }
-    }
-
-    /// Returns the number of the last change, whatever its age, if each member that was asked is known to lack it.
-    pub(crate) fn write_without_copy(&self, cx: &Context) -> Option<u64> {
-        let own = self.copies.get(cx.id)?;
-        // An empty store has nothing to lose.
-        if own.len() > 0 && self.handoff.are_all_behind() { Some(own.version.number) } else { None }
-    }
-
-    /// Sets the change that the other members are asked for, until they have confirmed it. Returns whether it is another.
-    pub(crate) fn await_copies(&mut self, cx: &Context, flushed: Option<u64>) -> bool {
-        let last = self.own_version(cx).number;
-        let wanted = match flushed {
-            // As many as get a message directly.
-            Some(number) => Some(Wanted { number, holders: cx.config.max_direct }),
-            // The others fetch an old change from one that has it. The second member stands in for a slow one.
-            None if !cx.is_running() && self.unpublished.written.is_some() => {
-                Some(Wanted { number: last, holders: 2 })
-            }
-            None => None,
-        };
-        mem::replace(&mut self.wanted, wanted) != wanted
-    }
-
-    /// Returns the members that have not confirmed a change that is [awaited](Self::await_copies).
-    pub(crate) fn lacking(&self, number: u64) -> impl Iterator<Item = MemberId> {
-        self.handoff.lacking(number)
-    }
-
-    /// Returns whether no member is known to have a change, and all that could have it have failed.
-    pub(crate) fn is_stranded(&self, cx: &Context, number: u64) -> bool {
-        if self.handoff.was_confirmed(cx, number) || !cx.node.has_lost_peers() {
-            return false;
-        }
-        // Members that are forgotten may have had a store.
-        let mut failed = cx.node.departed().filter(|member| member.state() == State::Dead).peekable();
-        failed.peek().is_none() || failed.any(|member| StoreView::is_published_by(&member))
-    }
-
-    pub(crate) fn written_at(&self) -> Instant {
-        self.unpublished.written.unwrap_or_default().at
-    }
-
-    /// Returns whether a member that stays has the last change, or none could.
-    pub(crate) fn is_handed_off(&self, cx: &Context) -> bool {
-        let last = self.own_version(cx).number;
-        self.handoff.has_holder(last) || self.lacking(last).next().is_none()
-    }
-
-    /// Warns if this member leaves now, and its last change may be lost.
-    pub(crate) fn on_left(&self, cx: &mut Context) {
-        if self.recent_write(cx).is_some() && (cx.is_joining() || !self.is_handed_off(cx)) {
-            cx.warn("left before another member had confirmed the last change of the key-values: allow more time with `leave_within`".into());
-        }
-    }
-
     fn own_version(&self, cx: &Context) -> Version {
         self.copies.version(cx.id).unwrap_or_default()
     }
@@ -367,14 +305,22 @@ impl Store {
         }
         while let Some(delivery) = services.responder.next_delivery(services.cx, self.inbox) {
             if let Delivery::Message(message) = delivery {
-                let received = Received::from_message(services.cx, &message);
-                self.handle(services.cx, received);
+                match Received::from_message(services.cx, &message) {
+                    Received::Query(id, from, Some(Query::Confirmation(offers))) => {
+                        let confirmation = self.confirm(services.cx, from, &offers).encode();
+                        // The caller asks again.
+                        let _sent =
+                            services.responder.answer(services.cx, id, RawResponse::Last(confirmation));
+                    }
+                    received => self.handle(services.cx, received),
+                }
             }
         }
         let cx = &mut *services.cx;
         let expired = self.copies.expire(cx.now).into_iter().fold(StoreWrite::new(), StoreWrite::remove);
         // Rejected only after this member has left.
         let _written = self.write(cx, expired);
+        self.fetcher.review(cx);
         self.publish(services);
         let cx = &mut *services.cx;
         let has_changed = self.compared.version != cx.node.internal_version()
@@ -389,7 +335,7 @@ impl Store {
         self.fetcher.start(services, &self.copies);
         self.server.send(services, &self.copies);
         let run = self.own_version(services.cx).run;
-        self.handoff.poll(services, &self.copies, run, self.wanted);
+        self.handoff.poll(services, run, self.wanted);
         self.wake_waiting(services.cx);
     }
 
@@ -401,7 +347,6 @@ impl Store {
             self.fetcher.next_deadline(),
             self.server.next_deadline(),
             self.wanted.and_then(|_| self.handoff.next_deadline()),
-            self.next_wait_deadline(),
         ]
         .into_iter()
         .flatten()
@@ -409,7 +354,7 @@ impl Store {
         if !self.unpublished.keys.is_empty() {
             next = earliest(next, Some(self.unpublished.next));
         }
-        if self.unpublished.registered != self.own_version(cx).number {
+        if self.unpublished.registered != (self.own_version(cx).number, self.fetcher.is_new()) {
             next = earliest(next, Some(self.unpublished.next_register));
         }
         if self.compared.version != cx.node.internal_version() {
@@ -437,7 +382,9 @@ impl Store {
             self.unpublished.sent = own.version.number;
             self.unpublished.next = cx.now + BATCH;
         }
-        if self.unpublished.registered != own.version.number && self.unpublished.next_register <= cx.now {
+        if self.unpublished.registered != (own.version.number, self.fetcher.is_new())
+            && self.unpublished.next_register <= cx.now
+        {
             // Fails only while this member leaves.
             let _published = self.publish_number(cx);
         }
@@ -446,9 +393,9 @@ impl Store {
     /// Sets the register to the number of the last change.
     fn publish_number(&mut self, cx: &mut Context) -> Result<(), RegisterError> {
         let version = self.own_version(cx);
-        self.unpublished.registered = version.number;
+        self.unpublished.registered = (version.number, self.fetcher.is_new());
         self.unpublished.next_register = cx.now + REGISTER_INTERVAL;
-        carriers::announce(cx, version)
+        carriers::announce(cx, version, self.fetcher.is_new())
     }
 
     /// Handles the payload of a datagram. Returns `false` if it is not about key-values.
@@ -461,13 +408,13 @@ impl Store {
     fn handle(&mut self, cx: &mut Context, received: Received) {
         match received {
             Received::Update(part, input) => self.on_update(cx, part, input),
-            Received::Request(id, Some((request, wants_versions))) => {
-                self.server.accept(cx, id, &request, wants_versions, &self.copies);
+            Received::Query(id, _, Some(Query::Updates(request))) => {
+                self.server.accept(cx, id, &request, &self.copies)
             }
-            Received::Request(id, None) => {
+            Received::Query(id, ..) => {
                 count(&mut cx.stats.store_updates_rejected);
                 // The empty response ends the call.
-                self.server.accept(cx, id, &Request::default(), false, &self.copies);
+                self.server.accept(cx, id, &Request::default(), &self.copies);
             }
             Received::Offers { from, offers, is_response } => {
                 self.offers.record_ignored(cx, &offers);
@@ -494,6 +441,23 @@ impl Store {
             Received::Prune(owner) => self.copies.prune(cx, owner),
             Received::Loopback => {}
             Received::Malformed => count(&mut cx.stats.store_updates_rejected),
+        }
+    }
+
+    /// Responds to a member that flushes or leaves, and fetches those of its copies that are missing here.
+    fn confirm(&mut self, cx: &Context, from: MemberId, offers: &[Offer]) -> Confirmation {
+        let live = offers.iter().filter(|offer| self.copies.lacks_live(cx, offer));
+        let mut wanted: Vec<_> = live.map(|offer| (offer.owner, offer.version)).collect();
+        wanted.extend(self.copies.compare(cx, offers).wanted);
+        // The owner's own flush reports a refusal, and a limit of this member is no fault of the caller.
+        wanted.retain(|&(owner, _)| owner == from || !self.fetcher.is_refused(owner));
+        for &(owner, version) in wanted.iter().filter(|_| cx.is_running()) {
+            self.fetcher.request(cx, owner, version, Some(from));
+        }
+        Confirmation {
+            version: self.copies.version(from),
+            has_offered: wanted.is_empty(),
+            is_leaving: !cx.is_running(),
         }
     }
 
@@ -554,11 +518,11 @@ impl Store {
         self.fetcher.retry_refused(cx.now, fits);
         self.offers.on_members_changed(cx);
         let mut holders = 0_u64;
-        for member in cx.node.members().skip(1).filter(StoreView::is_published_by) {
+        for member in carriers::holders(cx) {
             let id = u64::from_be_bytes(*member.name().id().as_bytes());
             let state = member.epoch().get() ^ mix(member.incarnation().get() << 2 | member.state() as u64);
             holders = holders.wrapping_add(mix(id ^ mix(state)));
-            if self.copies.is_behind(cx, member.name().id()) {
+            if self.fetcher.is_new() || self.copies.is_behind(cx, member.name().id()) {
                 self.fetcher.expect(cx, member.name().id());
             }
         }

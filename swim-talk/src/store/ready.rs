@@ -2,20 +2,17 @@
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
-use core::mem;
-use core::time::Duration;
+use core::mem::{self, Discriminant};
 
 use swim_core::internal::NodeInternals as _;
-use swim_core::{Instant, JoinStatus, MemberId};
+use swim_core::{JoinStatus, MemberId};
 
 use crate::context::{Context, Ready};
 use crate::store::replica::Version;
-use crate::store::{Store, StoreError, StoreStatus, carriers, is_due};
+use crate::store::{Store, StoreError, StoreStatus, carriers};
 
 /// Maximum number of programs that wait for the copies. Some may have given up.
 const WAITING_MAX: usize = 65_536;
-/// Maximum wait for the values of departed members, once those of the live ones are there. They may have 64 MiB.
-const DEPARTED_WAIT: Duration = Duration::from_secs(1);
 
 /// State of one wait for the copies of key-values; see [`Talk::poll_stores`](crate::Talk::poll_stores).
 #[derive(Clone, Debug, Default)]
@@ -37,19 +34,18 @@ impl StoresWait {
 pub(super) struct Waiting {
     /// Numbers for `poll_ready`.
     numbers: Vec<u64>,
-    departed_until: Option<Instant>,
+
     /// What the waits depend on, when they were last polled.
     seen: Progress,
 }
 
-budgets!(Waiting { returns: [numbers], stays: [departed_until, seen] });
+budgets!(Waiting { returns: [numbers], stays: [seen] });
 
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 struct Progress {
     updates: u64,
     members: u64,
-    is_joining: bool,
-    has_failed_to_join: bool,
+    join: Option<Discriminant<JoinStatus>>,
     awaits_departed: bool,
 }
 
@@ -60,7 +56,7 @@ impl Store {
         cx: &mut Context,
         wait: &mut StoresWait,
     ) -> Result<Option<u64>, StoreError> {
-        match cx.join {
+        match cx.node.join_status() {
             JoinStatus::Joining { .. } => return Ok(Some(self.wait(cx))),
             JoinStatus::Failed(_) if wait.outlasts_failed_join => return Ok(Some(self.wait(cx))),
             JoinStatus::Failed(_) => return Err(StoreError::NotJoined),
@@ -86,15 +82,12 @@ impl Store {
             }
             true
         });
-        if is_behind {
+        // A member whose own store is refused may be the only one to ask.
+        if is_behind || refused.is_none() && self.awaits_departed(cx) {
             return Ok(Some(self.wait(cx)));
         }
-        if self.fetcher.is_joining() {
-            self.waiting.departed_until.get_or_insert(cx.now + DEPARTED_WAIT);
-        }
-        if self.progress(cx).awaits_departed {
-            return Ok(Some(self.wait(cx)));
-        }
+        let refused =
+            refused.or_else(|| self.fetcher.refused().map(|(owner, _)| owner).find(|&it| !cx.is_live(it)));
         refused.map_or(Ok(None), |member| Err(StoreError::Refused { member }))
     }
 
@@ -117,18 +110,16 @@ impl Store {
         }
     }
 
-    pub(super) fn next_wait_deadline(&self) -> Option<Instant> {
-        let is_awaited = !self.waiting.numbers.is_empty() && self.waiting.seen.awaits_departed;
-        self.waiting.departed_until.filter(|_| is_awaited)
+    fn awaits_departed(&self, cx: &Context) -> bool {
+        self.fetcher.is_new() && carriers::holders(cx).next().is_some()
     }
 
     fn progress(&self, cx: &Context) -> Progress {
         Progress {
             updates: cx.stats.store_updates_received + cx.stats.store_updates_rejected,
             members: cx.node.internal_version(),
-            is_joining: cx.is_joining(),
-            has_failed_to_join: matches!(cx.join, JoinStatus::Failed(_)),
-            awaits_departed: self.fetcher.is_joining() && !is_due(self.waiting.departed_until, cx.now),
+            join: Some(mem::discriminant(&cx.node.join_status())),
+            awaits_departed: self.awaits_departed(cx),
         }
     }
 }

@@ -32,8 +32,7 @@ struct Response {
     request: RequestId,
     /// The state at the time of the request, so that all parts belong together. The values are shared, not copied.
     updates: VecDeque<(MemberId, Update)>,
-    /// Whether the caller is an owner that asks for a confirmation.
-    wants_versions: bool,
+
     /// Number of changes of the first update that were sent.
     sent: usize,
     /// A part that did not fit the queue.
@@ -50,29 +49,11 @@ enum Progress {
 }
 
 impl Server {
-    pub(super) fn accept(
-        &mut self,
-        cx: &Context,
-        id: RequestId,
-        request: &Request,
-        wants_versions: bool,
-        copies: &Copies,
-    ) {
+    pub(super) fn accept(&mut self, cx: &Context, id: RequestId, request: &Request, copies: &Copies) {
         let mut updates = copies.updates_for(cx, request);
-        if wants_versions {
-            for (_, update) in &mut updates {
-                *update = Update { from: update.to.number, to: update.to, changes: Vec::new() };
-            }
-        }
         // Live members first.
         updates.sort_by_key(|(owner, _)| !cx.is_live(*owner));
-        self.open.push(Response {
-            request: id,
-            updates: updates.into(),
-            wants_versions,
-            sent: 0,
-            unsent: None,
-        });
+        self.open.push(Response { request: id, updates: updates.into(), sent: 0, unsent: None });
     }
 
     /// Sends as much as the callers accept.
@@ -137,7 +118,7 @@ impl Response {
         }
         let part = Part::encode(
             cx.now,
-            (*owner, copies.name(*owner), provenance),
+            (*owner, copies.name(*owner).filter(|_| *owner != cx.id), provenance),
             (update.from, update.to),
             rest.is_empty(),
             changes,
@@ -147,7 +128,6 @@ impl Response {
             self.updates.pop_front();
             self.sent = 0;
         }
-        // This copy is about to end, and gossip may tell the owner too late.
-        if self.wants_versions && !cx.is_running() { Some(Part::mark_as_leaving(&part)) } else { Some(part) }
+        Some(part)
     }
 }

@@ -114,13 +114,10 @@ pub struct StoreChange {
     pub member: MemberId,
     /// Name of the owner; `None` if this member has never known it, and has its values from a holder that took it for alive.
     pub name: Option<Name>,
-    /// Whether `changes` are all values of the member, and replace everything known before: at first, after the member
-    /// restarted, and for a reader that is far behind.
+    /// Whether `changes` have all values of the member: at first, and after the member has restarted.
     pub replaces: bool,
-    /// Keys with their current values, sorted by key; `None` for a removed one.
+    /// Keys with their current values, sorted by key; `None` for each removed one that the reader has had.
     pub changes: Vec<(Key, Option<Bytes>)>,
-    /// Keys that were removed, even if `replaces` is set. `None` if the reader has fallen too far behind to list them.
-    pub removed: Option<Vec<Key>>,
 }
 
 /// The error when using key-values. Nothing was changed.

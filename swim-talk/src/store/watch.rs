@@ -1,26 +1,25 @@
 //! Readers of changes. A slow one gets the latest values, and not each value in between.
+//!
+//! A watch remembers the keys that its reader has. So it reports each removal of one, and a map that follows it ends equal to the
+//! copies. A key that comes and goes between two reads leaves nothing behind, which bounds the memory of a reader that never reads.
 
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
-use alloc::vec::Vec;
 
 use swim_core::{MemberId, Name};
 
 use crate::context::{Context, Ready};
 use crate::store::copies::Copies;
-use crate::store::replica::{Changed, Key, Replica};
+use crate::store::replica::{Changed, Key};
 use crate::store::types::StoreChange;
-
-/// A reader gets all values of a member in place of the changes once more keys are unread than this, and than the
-/// member has values.
-const UNREAD_MIN: usize = 1_024;
-/// Maximum number of owners with unread changes, besides those that have a copy. Readers that never read stay bounded.
-const GONE_MAX: usize = 65_536;
 
 #[derive(Default)]
 pub(super) struct Watches(BTreeMap<u64, Watch>);
 
+#[derive(Default)]
 struct Watch {
     prefix: Key,
+    /// The keys whose values the reader has. No set is empty.
+    known: BTreeMap<MemberId, BTreeSet<Key>>,
     unread: BTreeMap<MemberId, Unread>,
     /// Owners with unread changes, first in, first out, so that each gets its turn.
     turns: VecDeque<MemberId>,
@@ -30,8 +29,7 @@ struct Watch {
 
 struct Unread {
     name: Option<Name>,
-    replaces: bool,
-    /// Changed keys, or with `replaces` those that may be removed; `None` if there were too many.
+    /// The changed keys; `None` if all values were replaced.
     keys: Option<BTreeSet<Key>>,
 }
 
@@ -39,22 +37,41 @@ impl Watch {
     fn unread(&mut self, member: MemberId, name: Option<&Name>) -> &mut Unread {
         self.unread.entry(member).or_insert_with(|| {
             self.turns.push_back(member);
-            Unread { name: name.cloned(), replaces: false, keys: Some(BTreeSet::new()) }
+            Unread { name: name.cloned(), keys: Some(BTreeSet::new()) }
         })
+    }
+
+    fn on_changed(&mut self, copies: &Copies, member: MemberId, changed: &Changed) {
+        let (replica, prefix) = (copies.get(member), Key::clone(&self.prefix));
+        if changed.replaces {
+            self.unread(member, copies.name(member)).keys = None;
+        }
+        for key in changed.keys.iter().filter(|key| key.starts_with(&*prefix)) {
+            let is_news = replica.is_some_and(|it| it.get(key).is_some())
+                || self.known.get(&member).is_some_and(|it| it.contains(key));
+            match &mut self.unread(member, copies.name(member)).keys {
+                Some(keys) if is_news => _ = keys.insert(Key::clone(key)),
+                Some(keys) => _ = keys.remove(key),
+                None => break,
+            }
+        }
+        let is_moot = |unread: &Unread| match &unread.keys {
+            Some(keys) => keys.is_empty(),
+            None => replica.is_none() && !self.known.contains_key(&member),
+        };
+        if self.unread.get(&member).is_some_and(is_moot) {
+            self.unread.remove(&member);
+            self.turns.retain(|&other| other != member);
+        }
     }
 }
 
 impl Watches {
     pub(super) fn add(&mut self, id: u64, prefix: &str, copies: &Copies) {
-        let mut watch = Watch {
-            prefix: prefix.into(),
-            unread: BTreeMap::new(),
-            turns: VecDeque::new(),
-            is_awaited: false,
-        };
+        let mut watch = Watch { prefix: prefix.into(), ..Watch::default() };
         for (member, replica) in copies.iter() {
             if replica.prefix(prefix).next().is_some() {
-                watch.unread(member, copies.name(member)).replaces = true;
+                watch.unread(member, copies.name(member)).keys = None;
             }
         }
         self.0.insert(id, watch);
@@ -70,53 +87,33 @@ impl Watches {
 
     pub(super) fn next(&mut self, id: u64, copies: &Copies) -> Option<StoreChange> {
         let watch = self.0.get_mut(&id)?;
-        let Some((member, unread)) =
+        let Some((member, Unread { name, keys })) =
             watch.turns.pop_front().and_then(|member| watch.unread.remove_entry(&member))
         else {
             watch.is_awaited = true;
             return None;
         };
-        let Unread { name, replaces, keys } = unread;
-        let replica = copies.get(member);
-        let value = |key: &Key| replica.and_then(|replica| replica.get(key));
-        let removed =
-            keys.as_ref().map(|keys| keys.iter().filter(|key| value(key).is_none()).cloned().collect());
-        let changes: Vec<_> = match keys {
-            Some(keys) if !replaces => {
-                keys.into_iter().map(|key| (Key::clone(&key), value(&key).cloned())).collect()
-            }
-            _ => {
-                let values = replica.into_iter().flat_map(|replica| replica.prefix(&watch.prefix));
-                values.map(|(key, value)| (Key::clone(key), Some(value.clone()))).collect()
-            }
+        let (replica, replaces) = (copies.get(member), keys.is_none());
+        let mut known = watch.known.remove(&member).unwrap_or_default();
+        let keys = keys.unwrap_or_else(|| {
+            let present = replica.into_iter().flat_map(|replica| replica.prefix(&watch.prefix));
+            present.map(|(key, _)| key).chain(&known).cloned().collect()
+        });
+        let change = |key: Key| {
+            let value = replica.and_then(|replica| replica.get(&key)).cloned();
+            let _is_new = if value.is_some() { known.insert(Key::clone(&key)) } else { known.remove(&key) };
+            (key, value)
         };
-        Some(StoreChange { member, name: copies.name(member).cloned().or(name), replaces, changes, removed })
+        let changes = keys.into_iter().map(change).collect();
+        watch.known.extend((!known.is_empty()).then_some((member, known)));
+        Some(StoreChange { member, name: copies.name(member).cloned().or(name), replaces, changes })
     }
 
     /// Records a change of a member's values for each reader.
     pub(super) fn notify(&mut self, cx: &mut Context, copies: &Copies, member: MemberId, changed: &Changed) {
-        let unread_max = UNREAD_MIN.max(copies.get(member).map_or(0, Replica::len));
         for (&id, watch) in &mut self.0 {
-            let prefix = Key::clone(&watch.prefix);
-            let mut matching = changed.keys.iter().filter(|key| key.starts_with(&*prefix)).peekable();
-            if matching.peek().is_none() && !changed.replaces {
-                continue;
-            }
-            let unread = watch.unread(member, copies.name(member));
-            if let Some(keys) = &mut unread.keys {
-                keys.extend(matching.cloned());
-                if keys.len() > unread_max {
-                    unread.keys = None;
-                }
-            }
-            unread.replaces |= changed.replaces || unread.keys.is_none();
-            if watch.turns.len() > GONE_MAX + copies.len()
-                && let Some(at) = watch.turns.iter().position(|&owner| copies.get(owner).is_none())
-                && let Some(oldest) = watch.turns.remove(at)
-            {
-                watch.unread.remove(&oldest);
-            }
-            if core::mem::take(&mut watch.is_awaited) {
+            watch.on_changed(copies, member, changed);
+            if !watch.turns.is_empty() && core::mem::take(&mut watch.is_awaited) {
                 cx.ready.push(Ready::Watch(id));
             }
         }

@@ -20,24 +20,60 @@ pub(super) struct Request {
     pub(super) wants_others: bool,
 }
 
-/// Follows a request whose caller needs no values.
-const VERSIONS_ONLY: u8 = 1;
-/// Follows a part in response to such a request, if its sender is leaving.
-const LEAVING: u8 = 1;
+/// What a member asks another one with a store.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Query {
+    /// The response has [`Part`]s.
+    Updates(Request),
+    /// The response is a [`Confirmation`]. A caller that leaves lists the copies that should outlast it.
+    Confirmation(Vec<Offer>),
+}
 
-impl Request {
+#[derive(Serialize, Deserialize)]
+enum EncodedQuery<R> {
+    Updates(R),
+    Confirmation(Vec<EncodedOffer>),
+}
+
+/// What a member has of the values of a caller that flushes or leaves.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Confirmation {
+    /// Of its copy of the caller's store.
+    pub(super) version: Option<Version>,
+    /// Whether it needs none of the listed copies.
+    pub(super) has_offered: bool,
+    /// Its copies are about to end, and gossip may tell the caller too late.
+    pub(super) is_leaving: bool,
+}
+
+impl Query {
+    pub(super) fn encode(&self) -> Bytes {
+        let encoded = match self {
+            Self::Updates(request) => EncodedQuery::Updates(request),
+            Self::Confirmation(offers) => {
+                EncodedQuery::Confirmation(offers.iter().map(EncodedOffer::from).collect())
+            }
+        };
+        postcard::to_vec(&encoded).unwrap_or_default().into()
+    }
+
+    pub(super) fn decode(body: &[u8]) -> Option<Self> {
+        Some(match postcard::from_bytes(body).ok()? {
+            EncodedQuery::Updates(request) => Self::Updates(request),
+            EncodedQuery::Confirmation(offers) => {
+                Self::Confirmation(offers.into_iter().map(Offer::from).collect())
+            }
+        })
+    }
+}
+
+impl Confirmation {
     pub(super) fn encode(&self) -> Bytes {
         postcard::to_vec(self).unwrap_or_default().into()
     }
 
-    pub(super) fn encode_for_versions(&self) -> Bytes {
-        postcard::to_vec(&(self, VERSIONS_ONLY)).unwrap_or_default().into()
-    }
-
-    /// Returns the request, and whether its caller needs only versions.
-    pub(super) fn decode(body: &[u8]) -> Option<(Self, bool)> {
-        let (request, rest) = postcard::take_from_bytes(body).ok()?;
-        Some((request, rest.first() == Some(&VERSIONS_ONLY)))
+    pub(super) fn decode(body: &[u8]) -> Option<Self> {
+        postcard::from_bytes(body).ok()
     }
 }
 
@@ -113,7 +149,7 @@ struct Blob<'a>(&'a [u8]);
 /// Follows a part. Times are durations, because clocks may differ.
 #[derive(Default, Serialize, Deserialize)]
 struct Trailer<'a> {
-    /// Name of a departed owner, which a new member does not know; otherwise empty.
+    /// Name of an owner other than the sender, which a new member may never learn; otherwise empty.
     name: &'a str,
     epoch: u64,
     /// Milliseconds since the owner has departed.
@@ -130,11 +166,8 @@ impl Part {
         is_last: bool,
         changes: &[Change],
     ) -> Bytes {
-        let mut trailer = Trailer { epoch: RunEpoch::encode(provenance.epoch), ..Trailer::default() };
-        if let Some(age) = provenance.age {
-            trailer.age = Some(millis(age));
-            trailer.name = name.map_or("", Name::as_str);
-        }
+        let (name, epoch) = (name.map_or("", Name::as_str), RunEpoch::encode(provenance.epoch));
+        let mut trailer = Trailer { name, epoch, age: provenance.age.map(millis), lifetimes: Vec::new() };
         for (position, change) in changes.iter().enumerate() {
             if let Some(expires) = change.expires {
                 trailer.lifetimes.push((position, millis(expires.since(now))));
@@ -184,16 +217,6 @@ impl Part {
         Some(Self { owner, name, provenance, update, is_last })
     }
 
-    /// Adds to an encoded part that its sender is leaving.
-    pub(super) fn mark_as_leaving(body: &[u8]) -> Bytes {
-        [body, &[LEAVING]].concat().into()
-    }
-
-    pub(super) fn is_marked_as_leaving(body: &[u8]) -> bool {
-        let decoded = postcard::take_from_bytes::<(EncodedPart<'_>, Trailer<'_>)>(body);
-        decoded.is_ok_and(|(_, rest)| rest.first() == Some(&LEAVING))
-    }
-
     /// Appends this part to the earlier ones of its update. Returns `None` if they do not belong together.
     pub(super) fn after(mut self, earlier: Option<Self>) -> Option<Self> {
         let Some(mut earlier) = earlier else { return Some(self) };
@@ -217,31 +240,40 @@ impl Offer {
     pub(super) const LEN_MAX: usize = 8 + 5 * 10;
 
     pub(super) fn encode(&self) -> Vec<u8> {
-        let offer = EncodedOffer {
-            owner: *self.owner.as_bytes(),
-            version: self.version,
-            epoch: RunEpoch::encode(self.provenance.epoch),
-            age: millis(self.provenance.age.unwrap_or_default()),
-            bytes: self.bytes as u64,
-        };
-        postcard::to_vec(&offer).unwrap_or_default()
+        postcard::to_vec(&EncodedOffer::from(self)).unwrap_or_default()
     }
 
     /// Decodes consecutive offers, up to the first malformed one.
     pub(super) fn decode_all(mut body: &[u8]) -> Vec<Self> {
         let mut offers = Vec::new();
-        while let Ok((EncodedOffer { owner, version, epoch, age, bytes }, rest)) =
-            postcard::take_from_bytes(body)
-        {
-            offers.push(Self {
-                owner: MemberId::from_bytes(owner),
-                version,
-                provenance: Provenance { epoch: RunEpoch::new(epoch), age: Some(Duration::from_millis(age)) },
-                bytes: usize::try_from(bytes).unwrap_or(usize::MAX),
-            });
+        while let Ok((offer, rest)) = postcard::take_from_bytes::<EncodedOffer>(body) {
+            offers.push(offer.into());
             body = rest;
         }
         offers
+    }
+}
+
+impl From<&Offer> for EncodedOffer {
+    fn from(offer: &Offer) -> Self {
+        Self {
+            owner: *offer.owner.as_bytes(),
+            version: offer.version,
+            epoch: RunEpoch::encode(offer.provenance.epoch),
+            age: millis(offer.provenance.age.unwrap_or_default()),
+            bytes: offer.bytes as u64,
+        }
+    }
+}
+
+impl From<EncodedOffer> for Offer {
+    fn from(EncodedOffer { owner, version, epoch, age, bytes }: EncodedOffer) -> Self {
+        Self {
+            owner: MemberId::from_bytes(owner),
+            version,
+            provenance: Provenance { epoch: RunEpoch::new(epoch), age: Some(Duration::from_millis(age)) },
+            bytes: usize::try_from(bytes).unwrap_or(usize::MAX),
+        }
     }
 }
 

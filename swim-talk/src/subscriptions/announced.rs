@@ -6,7 +6,7 @@
 use alloc::collections::BTreeMap;
 
 use bytes::Bytes;
-use swim_core::{Epoch, Member, MemberId, Node};
+use swim_core::{Epoch, Member, MemberId, Node, State};
 
 use super::table::{REGISTERS, TOPICS_MAX, Table, version_of};
 use super::table_of;
@@ -69,7 +69,9 @@ impl Announced {
         let before = self.by_member.len();
         self.by_member.retain(|&member, Registers { epoch, values }| {
             let listed = node.member_by_id(member);
-            (listed.as_ref().is_some_and(|it| it.epoch() >= *epoch) || has_session(member))
+            // Gossip brings nothing of a process that has left.
+            (listed.as_ref().is_some_and(|it| it.epoch() >= *epoch && it.state() != State::Left)
+                || has_session(member))
                 && values.iter().enumerate().any(|(at, value)| is_news(listed.as_ref(), *epoch, at, value))
         });
         self.by_member.len() < before

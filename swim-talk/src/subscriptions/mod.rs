@@ -102,8 +102,12 @@ pub(crate) fn may_restart(now: Instant, member: &Member<'_>, topic: &TopicId) ->
 
 /// Returns whether a member has left, or has removed its topics to do so.
 pub(crate) fn is_leaving(member: &Member<'_>) -> bool {
-    let first = member.register(REGISTERS[0]).and_then(|value| value.first_chunk());
-    member.state() == State::Left || first.is_some_and(|&word| u64::from_be_bytes(word) & LEAVES != 0)
+    member.state() == State::Left || member.register(REGISTERS[0]).is_some_and(announces_leave)
+}
+
+/// Returns whether the first register with a member's topics says that it leaves.
+pub(crate) fn announces_leave(register: &[u8]) -> bool {
+    register.first_chunk().is_some_and(|&word| u64::from_be_bytes(word) & LEAVES != 0)
 }
 
 /// The topics of one member.

@@ -79,7 +79,11 @@ impl OwnTopics {
         flags: u64,
         entries: &[u8],
     ) -> Result<(), RegisterError> {
-        if node.local().register(key).and_then(|value| value.get(8..)).unwrap_or_default() == entries {
+        // The flag is news only to those that have known of topics.
+        let is_news = flags != 0 && self.version > 0;
+        if !is_news
+            && node.local().register(key).and_then(|value| value.get(8..)).unwrap_or_default() == entries
+        {
             return Ok(());
         }
         self.version += 1;

@@ -27,16 +27,6 @@ const LONG_BYTES_MAX: usize = 128 << 20;
 /// Delay before messages that did not fit a queue are tried again.
 const RETRY: Duration = Duration::from_millis(20);
 
-/// Warning for a program that repeats a message until it has a receiver. It cannot be told from one that means each call.
-const REPEATED: &str = "a message was told again before the join, and will arrive once for each call, although the result \
-    was 0: wait for `joined` before a loop that repeats it";
-/// Warning for a program that expects [`SendError::NotJoined`].
-const BORROWED: &str = "a message with a borrowed condition was told before the join, and has reached no member: wait for \
-    `joined` first, or use `Dest::matching`";
-/// The same for a sender that subscribes to the topic, for which the result of 1 looks like a success.
-const BORROWED_OWN: &str = "a message with a borrowed condition was told before the join, and has selected only this member: \
-    wait for `joined` first, or use `Dest::matching`";
-
 /// Messages from before the join, and later ones that must not overtake them.
 #[derive(Default)]
 pub(super) struct Early {
@@ -44,11 +34,9 @@ pub(super) struct Early {
     bytes: usize,
     /// Time of the next attempt, if the first message has met a full queue after the join.
     retry: Option<Instant>,
-    /// The warnings that were given, because each is given once.
-    warned: Vec<&'static str>,
 }
 
-budgets!(Early { returns: [messages, bytes, retry], stays: [warned] });
+budgets!(Early { returns: [messages, bytes, retry], stays: [] });
 
 struct EarlyMessage {
     to: OwnedDest,
@@ -89,15 +77,11 @@ impl Talk {
         let is_first = self.early.messages.is_empty();
         let waits_for_join = self.cx.is_joining() && !(is_first && self.is_received_here(to, &topic));
         let (to, receivers) = match to.to_owned() {
-            // Programs repeat a message until it has a receiver, to wait for a subscriber. None is known yet.
-            Some(owned) if waits_for_join => (owned, usize::from(!to.is_many())),
+            // None is known yet, and 0 would mean that nothing is sent.
+            Some(owned) if waits_for_join => (owned, 1),
             owned => {
+                self.check_selection(to, &topic)?;
                 let known = self.known_receivers(to, &topic);
-                if waits_for_join && known.is_empty() {
-                    self.warn_once(name, BORROWED);
-                } else if waits_for_join && to.is_many() && known == [self.cx.id] {
-                    self.warn_once(name, BORROWED_OWN);
-                }
                 if is_first || known.is_empty() {
                     self.count_if_alone(to, &topic);
                     return Ok(None);
@@ -115,22 +99,15 @@ impl Talk {
         if !is_first && self.early.bytes + message.size() > max {
             return Err(SendError::Full);
         }
-        if receivers == 0
-            && self.early.messages.back().is_some_and(|last| last.topic == topic && last.body == body)
-        {
-            self.warn_once(name, REPEATED);
-        }
         self.early.bytes += message.size();
         self.early.messages.push_back(message);
         Ok(Some(receivers))
     }
 
-    /// Warns that a message from before the join may not do what its program expects. `topic` may be empty.
-    fn warn_once(&mut self, topic: &str, warning: &'static str) {
-        if !self.early.warned.contains(&warning) {
-            self.early.warned.push(warning);
-            self.cx.warn_of_topic(topic, warning);
-        }
+    /// Refuses a borrowed condition that would select among the few members that are known before the join.
+    fn check_selection(&mut self, to: Dest<'_>, topic: &TopicId) -> Result<(), SendError> {
+        let is_blind = self.cx.is_joining() && to.to_owned().is_none() && !self.is_received_here(to, topic);
+        if is_blind { Err(SendError::NotJoined) } else { Ok(()) }
     }
 
     /// Returns the members among which a message would be sent now.
@@ -146,9 +123,15 @@ impl Talk {
     }
 
     /// Returns a destination that outlasts its borrow. A borrowed condition selects among the members that are known now.
-    pub(crate) fn keep_dest(&mut self, now: Instant, to: Dest<'_>, topic: TopicId) -> OwnedDest {
+    pub(crate) fn keep_dest(
+        &mut self,
+        now: Instant,
+        to: Dest<'_>,
+        topic: TopicId,
+    ) -> Result<OwnedDest, SendError> {
         self.begin(now);
-        to.to_owned().unwrap_or_else(|| among(to, self.known_receivers(to, &topic)))
+        self.check_selection(to, &topic)?;
+        Ok(to.to_owned().unwrap_or_else(|| among(to, self.known_receivers(to, &topic))))
     }
 
     /// Returns whether this member can take a message itself, whichever other members there are.
@@ -160,13 +143,14 @@ impl Talk {
     /// Records a message for other members that is sent although the join has failed.
     fn count_if_alone(&mut self, to: Dest<'_>, topic: &TopicId) {
         if matches!(self.cx.join, JoinStatus::Failed(_)) && !self.is_received_here(to, topic) {
-            self.losses.on_sent_alone(&self.cx, 1);
+            self.losses.on_sent_alone(1);
         }
     }
 
-    /// Returns the number of messages, calls and broadcasts that wait for the join, or for room since then.
+    /// Returns the number of messages, calls and broadcasts that wait for the join, or for room on a link.
     pub(super) fn count_early(&self) -> u64 {
-        (self.early.len() + self.calls.count_before_join()) as u64 + self.broadcasts.count_before_join()
+        (self.early.len() + self.jobs.len() + self.calls.count_before_join()) as u64
+            + self.broadcasts.count_before_join()
     }
 
     /// Follows the status of the node, and sends what has waited once it is no longer joining.
@@ -177,6 +161,7 @@ impl Talk {
             if was_joining && !self.cx.is_joining() {
                 self.on_join_ended();
             }
+            self.resend_stranded();
         }
         if self.early.retry.is_some_and(|at| at <= self.cx.now) {
             self.send_early();
@@ -185,9 +170,7 @@ impl Talk {
 
     fn on_join_ended(&mut self) {
         self.cx.subscriptions.forget_receivers();
-        if matches!(self.cx.join, JoinStatus::Failed(_)) {
-            self.losses.on_broadcast_alone(&self.cx, self.broadcasts.count_before_join());
-        }
+        self.own_broadcasts.on_loss(&self.cx, self.broadcasts.count_before_join());
         self.broadcasts.send_after_join(&mut self.cx);
         self.send_early();
         self.calls.start_after_join(&mut self.cx);
@@ -213,10 +196,10 @@ impl Talk {
                 _ if matches!(self.cx.join, JoinStatus::Failed(_)) => self.count_if_alone(to.dest(), topic),
                 // It is too late to return the error, so a flush reports it.
                 (Err(_), OwnedDest::One(member)) => self.cx.lose(*member, Cargo::Message, LossCause::Dead),
-                (Err(_), _) => self.losses.on_sent_alone(&self.cx, 1),
+                (Err(_), _) => self.losses.on_sent_alone(1),
                 // The program was told of one receiver.
-                (Ok(0), _) if !to.dest().is_many() => {
-                    self.losses.on_sent_alone(&self.cx, 1);
+                (Ok(0), _) => {
+                    self.losses.on_sent_alone(1);
                     self.cx.discard_unreceived(topic, name);
                 }
                 (Ok(_), _) => {}

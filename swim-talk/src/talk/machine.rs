@@ -1,5 +1,6 @@
 //! The interface to the driver, and the dispatch of received messages.
 
+use alloc::boxed::Box;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -24,7 +25,7 @@ use crate::payload::{Cargo, Forwarding, Payload, Received};
 use crate::stats::count;
 use crate::store::Services;
 use crate::subject::Subject;
-use crate::subscriptions::version_of;
+use crate::subscriptions::{announces_leave, version_of};
 
 /// Maximum number of receivers of a forwarded message.
 const RECEIVERS_MAX: usize = 4_096;
@@ -58,15 +59,15 @@ impl Talk {
             locks.review(&mut self.cx);
         }
         self.dispatch();
+        self.pass_jobs_on();
         // A request can outlast the links to its caller, until its deadline. Nothing is left to keep alive then.
         let is_awaited = !self.responder.is_idle();
         if self.next_keepalive.is_none() && is_awaited && self.cx.links.has_any() {
             self.next_keepalive = Some(self.cx.now + KEEPALIVE);
         }
         if !self.cx.links.lost.is_empty() {
-            if self.cx.links.lost.values().any(|lost| lost.transient > 0) {
-                self.own_broadcasts.on_loss(&self.cx);
-            }
+            let broadcasts = self.cx.links.lost.values().map(|lost| lost.get(Cargo::Broadcast)).max();
+            self.own_broadcasts.on_loss(&self.cx, broadcasts.unwrap_or(0));
             self.losses.collect(&mut self.cx);
         }
         if self.cx.links.is_flushing() {
@@ -129,7 +130,7 @@ impl Talk {
     }
 
     fn on_link_event(&mut self, event: LinkEvent) {
-        let Self { cx, publisher, calls, responder, losses, .. } = self;
+        let Self { cx, publisher, calls, responder, losses, jobs, .. } = self;
         match event {
             LinkEvent::Unsent(member, payload) => {
                 match payload.request() {
@@ -158,6 +159,7 @@ impl Talk {
                         cx.send(member, Lane::Quick, Payload::new(Header::GivenUp { call }, Bytes::new()));
                 }
                 calls.give_up(cx, member, None);
+                jobs.remove_sender(member);
                 calls.remove_member(member);
                 self.on_maybe_lost();
             }
@@ -171,6 +173,7 @@ impl Talk {
             LinkEvent::Ended(member, epoch) => {
                 responder.give_up(cx, member);
                 calls.on_session_ended(cx, member, epoch);
+                jobs.remove_sender(member);
                 if !cx.is_live(member) {
                     calls.remove_member(member);
                 }
@@ -190,18 +193,24 @@ impl Talk {
             return self.on_too_long(received);
         }
         let from = received.from;
-        let mut author = from;
+        let (mut author, is_forwarded) = (from, received.forwarding.is_some());
         if let Some(forwarding) = received.forwarding.take() {
             author = forwarding.author;
             if !self.forward(*forwarding, &received) {
                 return;
             }
         }
-        let Self { cx, calls, responder, broadcasts, locks, .. } = self;
+        let Self { cx, calls, responder, broadcasts, locks, .. } = &mut *self;
         match received.header {
-            Header::Tell { intent, .. } => {
+            Header::Tell { intent, heirs, .. } => {
                 let Received { subject: Some(subject), is_proven, body, run, .. } = received else { return };
-                cx.on_message(intent, Incoming { from, subject, is_proven, stamp: None, body, run });
+                let (is_proven, heirs) = (is_proven && author == from, heirs.map(Box::new));
+                let message = Incoming { from: author, subject, is_proven, stamp: None, heirs, body, run };
+                if message.heirs.is_some() {
+                    self.on_job(from, message, is_forwarded)
+                } else {
+                    cx.on_message(intent, message)
+                }
             }
             // The sender may still know an earlier process of this member.
             Header::Gap { epoch, .. } if epoch < cx.first_epoch.get() => {}
@@ -269,7 +278,8 @@ impl Talk {
         let cx = &mut self.cx;
         let (register, epoch) = match header {
             Header::TopicsKnown { register, epoch, version } if epoch == cx.node.local().epoch().get() => {
-                return self.flushes.topics.on_known(cx, from, register, version);
+                self.flushes.topics.on_known(cx, from, register, version);
+                return self.on_topics_known(from, version);
             }
             Header::Topics { register } => (register, on_link),
             // A datagram can be from a process that has ended, or that this member cannot reach yet.
@@ -281,11 +291,15 @@ impl Talk {
         let (Some(epoch), Some(version)) = (epoch, version_of(body)) else { return };
         if cx.subscriptions.on_announced(&cx.node, from, epoch, register, body) {
             self.calls.on_members_changed(cx);
+            self.reclaim_jobs_of(from);
         }
+        let cx = &mut self.cx;
         if let Header::ConfirmTopics { epoch, .. } = header {
             let known = Payload::new(Header::TopicsKnown { register, epoch, version }, Bytes::new());
             if on_link.is_some() {
-                let _sent = cx.send(from, Lane::Quick, known);
+                // A member that leaves waits for the jobs before it.
+                let _sent =
+                    cx.send(from, if announces_leave(body) { Lane::Bulk } else { Lane::Quick }, known);
             } else {
                 cx.node.send_payload(from, &known.encode());
             }
@@ -301,7 +315,7 @@ impl Talk {
         let cx = &mut self.cx;
         if receivers.is_empty() {
             return true;
-        } else if hops >= HOPS_MAX {
+        } else if hops >= HOPS_MAX || matches!(received.header, Header::Tell { .. }) {
             count(&mut cx.stats.messages_lost);
             return false;
         }

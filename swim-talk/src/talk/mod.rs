@@ -7,8 +7,8 @@ use core::fmt;
 use bytes::Bytes;
 use swim_core::internal::NodeInternals as _;
 use swim_core::{
-    Addr, Ban, BanOutcome, Config, ConfigError, Instant, JoinStatus, Keyring, MemberId, Name, Node,
-    RegisterError, SeedList, StreamId,
+    Addr, Ban, BanOutcome, Config, ConfigError, Instant, Keyring, MemberId, Name, Node, RegisterError,
+    SeedList, StreamId,
 };
 
 use crate::broadcast::Broadcasts;
@@ -42,6 +42,7 @@ mod leave;
 
 mod flush;
 
+mod jobs;
 mod joining;
 mod locks;
 mod long;
@@ -51,6 +52,7 @@ mod other_versions;
 mod per_member;
 
 use self::flush::{Flushes, Losses, OwnBroadcasts};
+use self::jobs::Jobs;
 use self::joining::Early;
 use self::leave::Leaving;
 pub use self::notices::Notice;
@@ -90,6 +92,7 @@ pub struct Talk {
     store: Option<Box<Store>>,
     locks: Option<Box<Locks>>,
     early: Early,
+    jobs: Jobs,
     flushes: Flushes,
     losses: Losses,
     own_broadcasts: OwnBroadcasts,
@@ -117,6 +120,7 @@ budgets!(Talk {
         store,
         locks,
         early,
+        jobs,
         flushes,
         notices,
         next_keepalive
@@ -129,10 +133,10 @@ budgets!(Talk {
 /// These methods apply to typed inboxes and calls, too: pass their `id()`.
 impl Talk {
     /// Closes an inbox. Its messages are dropped, and its requests rejected. Requests that were delivered can still be
-    /// answered.
+    /// answered. The jobs of a service go to other workers, as at a [leave](Self::leave).
     pub fn close(&mut self, now: Instant, inbox: InboxId) {
         self.begin(now);
-        self.cx.close_inbox(inbox.0);
+        self.close_with_jobs(inbox.0);
         self.responder.on_inbox_closed(&mut self.cx, inbox);
         self.process(now);
     }
@@ -162,7 +166,7 @@ impl Talk {
     /// Starts to publish key-values, and to copy those of the other members that do.
     ///
     /// Others never see this member's store without the `initial` values, which replace those from before a restart.
-    /// Does nothing but [write](Self::write_store) them if the store is open.
+    /// If the store is open, they are [written](Self::write_store), and `config` replaces the limits unless it is the default.
     ///
     /// # Errors
     ///
@@ -175,6 +179,9 @@ impl Talk {
         initial: StoreWrite,
     ) -> Result<(), StoreError> {
         if self.store.is_some() {
+            if config != StoreConfig::default() {
+                self.configure_store(now, |_| config)?;
+            }
             return self.write_store(now, initial);
         }
         self.begin(now);
@@ -249,7 +256,7 @@ impl Talk {
     /// at the first call with this `wait`. Otherwise returns the number that
     /// [`poll_ready`](swim_core::Machine::poll_ready) returns when it is time to ask again.
     ///
-    /// A new member also waits for the values of departed members, but for no more than a second.
+    /// A new store also waits for the values of departed members.
     ///
     /// # Errors
     ///
@@ -340,8 +347,8 @@ impl Talk {
     /// most once, and in order. A member that serves the topic runs its handler.
     ///
     /// Members learn of a new subscription within some round trips. While this member [is joining](Self::is_joining), the
-    /// message waits for the join. If it is for many members, the result is 0 then, because none is known yet. A
-    /// borrowed condition cannot wait, and selects among the members that are known; see [`Dest::matching`].
+    /// message waits for the join. The result is 1 then, and a flush fails if there is no receiver. A borrowed condition
+    /// cannot wait, and fails with [`SendError::NotJoined`]; see [`Dest::matching`].
     ///
     /// # Errors
     ///
@@ -370,7 +377,7 @@ impl Talk {
         name: &str,
         body: Bytes,
     ) -> Result<usize, SendError> {
-        let intent = if let Dest::All = to.borrowed() { Intent::TellAll } else { Intent::Tell };
+        let intent = if to.is_many() { Intent::TellAll } else { Intent::Tell };
         self.send(now, to, &topic, name, intent, body)
     }
 
@@ -465,12 +472,16 @@ impl Talk {
                     match calls.choose_receiver(cx, to, topic, &full) {
                         Some(member) if !publisher.has_room(cx, member, message) => full.push(member),
                         // Without any other, the first one gives the error.
-                        member => break member.or(full.first().copied()).map(To::One),
+                        member => {
+                            break member
+                                .or(full.first().copied())
+                                .map(|it| jobs::to_worker(cx, it, to, topic));
+                        }
                     }
                 }
             }
-            Dest::Owner(key) => cx.owner(topic, ShardKey::new(key.as_ref())).map(To::One),
-            Dest::OwnerOf(key) => cx.owner(topic, key).map(To::One),
+            Dest::Owner(key) => jobs::to_owner(cx, ShardKey::new(key.as_ref()), topic),
+            Dest::OwnerOf(key) => jobs::to_owner(cx, key, topic),
         };
         to.map(|to| publisher.send(cx, &to, message)).transpose()
     }
@@ -512,9 +523,7 @@ impl Talk {
         check_name(&topic, name)?;
         let stamp = self.broadcasts.broadcast(&mut self.cx, &topic, name, body)?;
         self.own_broadcasts.add(&self.cx);
-        if matches!(self.cx.join, JoinStatus::Failed(_)) {
-            self.losses.on_broadcast_alone(&self.cx, 1);
-        }
+
         self.process(now);
         Ok(stamp)
     }
@@ -709,6 +718,7 @@ impl Talk {
             store: None,
             locks: None,
             early: Early::default(),
+            jobs: Jobs::default(),
             flushes: Flushes::default(),
             losses: Losses::default(),
             own_broadcasts: OwnBroadcasts::default(),

@@ -17,13 +17,14 @@
 //! | `Gaps::by_member` | dropped | sent | kept; a leave drops it | dropped |
 //! | `Announced::by_member` | replaced | kept until gossip has brought it | the same | dropped |
 //! | `TopicConfirmations::confirmed` | kept: the join brings the topics | asked again | dropped | – |
-//! | `InboxQueue::active` | kept until the program has read or answered | the same | the same | the same |
+//! | `InboxQueue::active`, `InboxQueue::kept` | kept until the program has read or answered | the same | the same | the same |
 //! | `Requests::by_call`, `Requests::per_member`, `Responder::unsent` | end with their session | – | the same | – |
 //! | `Line::waiting`, `Line::offers` | end with the session | – | the same | – |
 //! | `Index::attempts` | `Lost`, or repeated | – | the same | – |
 //! | `Backlog::services`, `Backlog::deadlines` | sent to the new process | – | routed again | – |
 //! | `CrashLimit::asked` | counts as a crash | counts no longer | a seen exit counts | ends with its call |
-//! | `Links::lost`, `Losses::by_member`, `Lost::by_member` | reported for 30 s, except responses to one that had left | kept until a flush | a leave drops it | dropped |
+//! | `Links::lost`, `Losses::by_member`, `Lost::by_member` | kept until a flush, except responses to one that had left | the same | a leave keeps only the messages to that member alone | kept ¹ |
+//! | `Jobs::senders`, `Jobs::unaware` | end with the session | – | the same | – |
 //! | `Store::all`, `Store::undelivered`, `Store::announced`, `SyncState::fetched` | by epoch; expire in 10 min | the same | the same | – |
 //! | `Store::origins` | by epoch, so that nothing is delivered or counted twice | kept | kept | kept ¹ |
 //! | `Copies::entries` | replaced by the new run, or dropped | live again | departed | dropped after `keep_departed` |
@@ -37,7 +38,7 @@
 //!
 //! | state | why it outlives a process | failure or leave | end of the tombstone |
 //! |---|---|---|---|
-//! | `Losses::waiting`, `Losses::trailing`, `Losses::due`, `Watch::unread`, `Watch::turns` | the program has yet to read it | kept | kept |
+//! | `Losses::waiting`, `Losses::trailing`, `Losses::due`, `Watch::unread`, `Watch::known`, `Watch::turns` | the program has yet to read it | kept | kept |
 //! | `Balance::handlers`, `CircuitBreaker::members` | a restart seldom changes how a worker performs, and the next calls correct it | dropped after a failure | kept ¹ |
 //! | `Full::excess`, `Pauses::by_member` | a crash loop must not fill an inbox without bound | kept until the inbox has room | the same |
 //! | `Publisher::delays`, `Discards::reminders` | they only cause warnings | dropped | – |
@@ -66,6 +67,7 @@ use super::Talk;
 impl Talk {
     /// Tells each part that a member has joined, restarted, returned, failed or left, was forgotten, or has changed a register.
     pub(super) fn on_members_changed(&mut self) {
+        self.reclaim_jobs();
         let callees: BTreeSet<MemberId> = self.calls.peers().collect();
         let (links, mut cx) = self.cx.split_links();
         links.on_members_changed(&mut cx, |member| self.responder.owes(member) || callees.contains(&member));
@@ -74,15 +76,20 @@ impl Talk {
         self.publisher.on_members_changed(&mut self.cx);
         self.flushes.topics.on_members_changed(&self.cx);
         self.losses.on_members_changed(&self.cx);
-        let stranded = self.own_broadcasts.on_members_changed(&self.cx);
-        if stranded > 0 {
-            let evicted = stranded - self.broadcasts.send_last(&mut self.cx, stranded);
-            self.losses.on_broadcast_alone(&self.cx, evicted);
-            self.on_rerouted();
-        }
+        self.resend_stranded();
         if let Some(locks) = &mut self.locks {
             locks.on_members_changed(&mut self.cx);
         }
         self.broadcasts.on_members_changed(&mut self.cx);
+    }
+
+    /// Sends the broadcasts again that have reached nobody, if a member is there by now.
+    pub(super) fn resend_stranded(&mut self) {
+        let stranded = self.own_broadcasts.take_resent(&self.cx);
+        if stranded > 0 {
+            let evicted = stranded - self.broadcasts.send_last(&mut self.cx, stranded);
+            self.losses.on_sent_alone(evicted);
+            self.on_rerouted();
+        }
     }
 }

@@ -402,7 +402,7 @@ impl World {
         let is_first = self.messages.iter().all(|message| message.from != side);
         let len = if scenario.has_long_message && is_first && side == 0 { LONG } else { 1 };
         let payload =
-            Payload::message(Subject::new(&TOPIC, ""), Intent::Tell, alloc::vec![number; len].into());
+            Payload::message(Subject::new(&TOPIC, ""), Intent::Tell, None, alloc::vec![number; len].into());
         let (now, to) = (self.now, member(1 - side));
         let is_refused = self.end(side).with(now, &TalkConfig::default(), |links, cx| {
             let is_refused = links.room(now, to, Stream::UNLISTED, Some(&TOPIC), len) != Room::Free;

@@ -7,28 +7,30 @@ use core::time::Duration;
 use swim_core::internal::NodeInternals as _;
 use swim_core::{Contact, Instant, JoinError, JoinStatus, MemberId, State};
 
-use super::losses::{Lost, is_excused};
+use super::losses::{Lost, is_excused, owed};
 use crate::flush_error::{FlushError, Unconfirmed};
 use crate::links::Ticket;
-use crate::store::Store;
+use crate::store::HolderStatus;
 use crate::talk::Talk;
 
 #[derive(Clone, Copy, Default)]
 pub(in crate::talk) struct Goal {
     /// The last message; `None` while some are not on a link yet.
     pub(in crate::talk) ticket: Option<Ticket>,
-    /// Number of the last change of the key-values, if it is recent. For a leave, also if no holder has it.
+    /// Number of the last change of the key-values, unless a flush has confirmed it.
     pub(in crate::talk) write: Option<u64>,
     /// Time up to which writes to state channels count.
     pub(in crate::talk) channels: Option<Instant>,
     /// Version of this member's topics, unless all members are known to have it.
     pub(in crate::talk) topics: Option<u64>,
+    /// Set if it also waits until a member that stays has the copies of key-values, and no more jobs are on their way here.
+    pub(in crate::talk) is_leave: bool,
 }
 
 impl Goal {
     /// It has no state channels, because the node waits for them itself.
     pub(in crate::talk) fn of_leave(write: Option<u64>) -> Self {
-        Self { write, ..Self::default() }
+        Self { write, is_leave: true, ..Self::default() }
     }
 }
 
@@ -39,7 +41,8 @@ pub(in crate::talk) enum Arrival {
     Pending,
     /// Each part has arrived, or is known to be lost.
     Complete,
-    /// Nothing is left to wait for, but no member could take what is missing: no seed has responded, or all others have failed.
+    /// Nothing is left to wait for, but no member could take what is missing: no seed has responded, all others have failed, or
+    /// none has a store.
     NoPeer,
 }
 
@@ -50,9 +53,14 @@ impl Talk {
             goal.ticket = Some(self.cx.links.lanes.last_ticket);
         }
         let awaits_join = (goal.write.is_some() || goal.topics.is_some()) && self.cx.is_joining();
-        if goal.ticket.is_none() || awaits_join || self.awaited(*goal).next().is_some() {
+        let holder = self.holder_status(*goal);
+        if goal.ticket.is_none()
+            || awaits_join
+            || holder == HolderStatus::Awaited
+            || self.awaited(*goal).next().is_some()
+        {
             Arrival::Pending
-        } else if matches!(self.cx.join, JoinStatus::Failed(_)) || self.cx.node.has_lost_peers() {
+        } else if holder == HolderStatus::Missing || self.cx.reaches_nobody() {
             Arrival::NoPeer
         } else if self.count_unconfirmed_channels(*goal) > 0 {
             Arrival::Pending
@@ -61,13 +69,25 @@ impl Talk {
         }
     }
 
-    pub(in crate::talk) fn recent_write(&self) -> Option<u64> {
-        self.store.as_ref()?.recent_write(&self.cx)
+    pub(in crate::talk) fn unflushed_write(&self) -> Option<u64> {
+        self.store.as_ref()?.unflushed_write(&self.cx)
+    }
+
+    fn holder_status(&self, goal: Goal) -> HolderStatus {
+        self.store
+            .as_ref()
+            .map_or(HolderStatus::Fine, |store| store.holder_status(&self.cx, goal.write, goal.is_leave))
+    }
+
+    /// Returns the members that lack key-values which a goal waits for.
+    fn lacking_store(&self, goal: Goal) -> impl Iterator<Item = MemberId> {
+        let own = self.store.iter().zip(goal.write).flat_map(|(store, number)| store.lacking(number));
+        own.chain(self.store.iter().filter(move |_| goal.is_leave).flat_map(|store| store.awaited_heirs()))
     }
 
     /// Returns `false` if a write that may be unconfirmed has followed the start of a flush.
     pub(super) fn covers_all_writes(&self, goal: Goal) -> bool {
-        goal.write >= self.recent_write()
+        goal.write >= self.unflushed_write()
             && self.count_unconfirmed_channels(goal) == self.cx.node.unconfirmed_channels_until(self.cx.now)
     }
 
@@ -82,16 +102,17 @@ impl Talk {
 
     /// Returns the members that a goal waits for, some of them more than once.
     pub(in crate::talk) fn awaited(&self, goal: Goal) -> impl Iterator<Item = MemberId> {
-        let lacking = self.store.iter().zip(goal.write).flat_map(|(store, number)| store.lacking(number));
-        let members = self
-            .cx
-            .links
-            .awaited(goal.ticket.unwrap_or(Ticket::MAX))
-            .chain(lacking)
-            .chain(self.lacking_topics(goal));
         // Not those that only begin to leave: they may wait for a response.
-        let has_left = |member| self.cx.node.member_by_id(member).is_some_and(|it| it.state() == State::Left);
-        members.filter(move |&member| !(has_left(member) && is_excused(&self.cx, member)))
+        let has_left = |member| {
+            self.cx.node.member_by_id(member).is_some_and(|it| it.state() == State::Left)
+                && is_excused(&self.cx, member)
+        };
+        let senders = self.jobs.unaware().filter(move |_| goal.is_leave);
+        let others = self.lacking_store(goal).chain(self.lacking_topics(goal)).chain(senders);
+        self.cx
+            .links
+            .awaited(goal.ticket.unwrap_or(Ticket::MAX), has_left)
+            .chain(others.filter(move |&it| !has_left(it)))
     }
 
     fn lacking_topics(&self, goal: Goal) -> impl Iterator<Item = MemberId> {
@@ -122,16 +143,15 @@ impl Talk {
         let Lost { by_member: given_up, sent_alone: mut unsent } = lost;
         let mut counts = given_up.clone();
         for (member, tally) in self.cx.links.count_in_flight(goal.ticket.unwrap_or(Ticket::MAX)) {
-            *counts.entry(member).or_default() += tally.total();
+            *counts.entry(member).or_default() += owed(&self.cx, member, tally).total();
         }
         if goal.ticket.is_none() {
             unsent += self.count_early();
-            for member in self.responder.unsent() {
+            for member in self.responder.unsent().filter(|&member| !is_excused(&self.cx, member)) {
                 *counts.entry(member).or_default() += 1;
             }
         }
-        let lacking: Vec<MemberId> =
-            self.store.iter().zip(goal.write).flat_map(|(store, number)| store.lacking(number)).collect();
+        let lacking: Vec<MemberId> = self.lacking_store(goal).collect();
         let unaware: BTreeSet<MemberId> = self.lacking_topics(goal).collect();
         for &member in lacking.iter().chain(&unaware) {
             counts.entry(member).or_default();
@@ -139,7 +159,7 @@ impl Talk {
         let mut members = Vec::new();
         for (member, messages) in counts {
             let (lacks_store, lacks_topics) = (lacking.contains(&member), unaware.contains(&member));
-            if (messages > 0 || lacks_store || lacks_topics) && !is_excused(&self.cx, member) {
+            if messages > 0 || (lacks_store || lacks_topics) && !is_excused(&self.cx, member) {
                 let known = self.cx.node.member_by_id(member);
                 let has_failed = known.as_ref().is_some_and(|known| known.state() == State::Dead);
                 let name = known.map(|known| known.name().clone());
@@ -156,18 +176,27 @@ impl Talk {
             }
         }
         let join = self.join_problem();
-        let has_lost_peers = self.cx.node.has_lost_peers();
-        if members.is_empty() && has_lost_peers {
-            unsent = unsent.max(stranded_broadcasts);
+        let has_lost_peers = join.is_none() && self.cx.reaches_nobody() || self.cx.node.has_lost_peers();
+        if members.is_empty() {
+            unsent += stranded_broadcasts;
         }
-        let is_stranded = |(store, number)| join.is_some() || Store::is_stranded(store, &self.cx, number);
-        let has_unsent = unsent > 0 || self.store.as_deref().zip(goal.write).is_some_and(is_stranded);
+        let has_not_joined = matches!(self.cx.join, JoinStatus::Failed(_) | JoinStatus::Joining { .. });
+        let is_only_store = self.holder_status(goal) != HolderStatus::Fine;
+        let has_unsent = unsent > 0 || is_only_store || has_not_joined && goal.write.is_some();
         let channels = self.count_unconfirmed_channels(goal);
         if members.is_empty() && !has_unsent && channels == 0 {
             None
         } else {
             let is_last_member = self.cx.node.contact() == Contact::Last;
-            Some(FlushError { members, unsent, channels, join, has_lost_peers, is_last_member })
+            Some(FlushError {
+                members,
+                unsent,
+                channels,
+                join,
+                has_lost_peers,
+                is_last_member,
+                is_only_store,
+            })
         }
     }
 
@@ -175,6 +204,9 @@ impl Talk {
         match &self.cx.join {
             JoinStatus::Failed(error) => Some(error.clone()),
             JoinStatus::Joining { .. } => Some(self.cx.node.join_error()),
+            _ if self.cx.node.is_presumed_first() => {
+                Some(self.cx.node.join_error()).filter(|it| it.seed.is_some())
+            }
             _ => None,
         }
     }

@@ -5,11 +5,11 @@
 //! | a message, request or response | its receiver has confirmed it |
 //! | a broadcast | each receiver, or the member that forwards it there, has confirmed it |
 //! | a subscription or service | each live member has [confirmed](topics) it. A leave does not wait for that |
-//! | a change of the key-values | the live members with a store have it; `max_direct` of them if there are more |
+//! | a change of the key-values | the live members with a store have it: at least one, and at most `max_direct` |
 //! | a write to a state channel | another member has it. For a leave, the node waits for that itself |
 //!
 //! A flush waits for its [`Goal`] until [`Flush::end`] names a reason to stop. Whatever the reason, it succeeds only if
-//! nothing of the goal is missing then, and no message was [lost](losses). Members that leave in order are owed nothing.
+//! nothing of the goal is missing then, and no message was [lost](losses). A member that leaves is owed only what was sent to it alone.
 //!
 //! A member whose peers have all *failed* waits for none of them. What happens to a write or a [broadcast](stranded) that none is
 //! known to have depends on its [`Contact`](swim_core::Contact):
@@ -19,7 +19,7 @@
 //! | cut off | fails, because they may be running behind a partition | fails |
 //! | the last one | fails once for what was written while a peer could get it | fails, because it takes the only copy away |
 //!
-//! For the last member, a later write to the same channel, or to any key of the key-values, replaces the unconfirmed one.
+//! For the last member, a later write to any key of the key-values replaces the unconfirmed one.
 //!
 //!  A message that a flush has named at its timeout is named again by a later flush if it turns out to be lost.
 
@@ -35,15 +35,13 @@ use core::time::Duration;
 use swim_core::{Instant, MemberId};
 
 pub(super) use self::goal::{Arrival, Goal};
-pub(super) use self::losses::{Losses, Lost};
+pub(super) use self::losses::{Losses, Lost, owed};
 pub(super) use self::stranded::OwnBroadcasts;
 use self::topics::TopicConfirmations;
 use super::Talk;
 use crate::context::Ready;
 use crate::flush_error::FlushError;
 use crate::message::FlushId;
-
-const TIMEOUT_MAX: Duration = Duration::from_secs(3_600);
 
 #[derive(Default)]
 pub(super) struct Flushes {
@@ -108,8 +106,8 @@ impl Flushes {
 
 /// # Flushing
 impl Talk {
-    /// Starts to wait until all that this member has sent or written so far has arrived, for at most `timeout`, up to
-    /// 1 h. [`poll_flush`](Self::poll_flush) returns the result.
+    /// Starts to wait until all that this member has sent or written so far has arrived, for at most `timeout`.
+    /// [`poll_flush`](Self::poll_flush) returns the result.
     ///
     /// A message has arrived when it is in its receiver's inbox, whether or not the program there has read it. A broadcast to more than
     /// [`max_direct`](crate::TalkConfig::max_direct) members has arrived when the members that forward it have it. A subscription or a
@@ -119,12 +117,13 @@ impl Talk {
         let id = self.cx.next_id();
         let goal = Goal {
             ticket: None,
-            write: self.recent_write(),
+            write: self.unflushed_write(),
             channels: Some(self.cx.now),
             topics: self.flushes.topics.goal(),
+            is_leave: false,
         };
         self.flushes.topics.restart();
-        let flush = Flush { until: self.cx.now + timeout.min(TIMEOUT_MAX), goal, lost: Lost::default() };
+        let flush = Flush { until: self.cx.now + timeout, goal, lost: Lost::default() };
         self.flushes.open.insert(id, flush);
         self.cx.links.start_flushing();
         self.process(now);
@@ -182,9 +181,9 @@ impl Talk {
                 continue;
             }
             if let Some(leaving) = &mut self.leaving {
-                leaving.lost.add(&self.losses.due_at_leave(&self.cx));
+                leaving.lost.add(&self.losses.due());
             }
-            let lost = self.losses.take(&self.cx);
+            let lost = self.losses.take();
             for other in self.flushes.open.values_mut() {
                 other.lost.add(&lost);
             }
@@ -198,6 +197,9 @@ impl Talk {
                 flush.goal.topics.filter(|_| error.is_none() && arrival == Arrival::Complete)
             {
                 self.flushes.topics.on_all_known(topics);
+            }
+            if let Some((store, number)) = self.store.as_mut().zip(flush.goal.write) {
+                store.on_flush_ended(number);
             }
             self.flushes.ended.insert(id, error.map_or(Ok(()), Err));
             self.cx.ready.push(Ready::Flush(id));

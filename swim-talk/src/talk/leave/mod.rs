@@ -12,26 +12,29 @@ use swim_core::{Instant, Machine as _, Membership as _};
 
 use self::state::{Action, Command, Facts, Input, Leave};
 use super::Talk;
-use super::flush::{Arrival, End, Goal, Lost};
+use super::flush::{Arrival, End, Goal, Lost, owed};
 use crate::context::Lifecycle;
 use crate::flush_error::FlushError;
 use crate::links::Ticket;
+use crate::payload::Cargo;
 
 pub(super) struct Leaving {
     leave: Leave,
     pub(super) goal: Goal,
     /// Losses that a flush has reported meanwhile. They fail the leave, like any other open flush.
     pub(super) lost: Lost,
+    /// Number of handlers that still ran when their time was over.
+    unfinished: usize,
 }
 
 /// # Leaving
 impl Talk {
     /// Leaves the cluster without losing a message or a call.
     ///
-    /// Removes all topics, and rejects new requests as `Busy`, so that callers ask other members. Open requests are
-    /// answered for up to [`leave_time`](crate::TalkConfig::leave_time); those that have not started by then are
-    /// rejected, too. Then it waits like a [flush](Self::flush), as long
-    /// as bytes make progress and for up to 8 s, and leaves like [`Node::leave`](swim_core::Node::leave). In the end,
+    /// Removes all topics, rejects new requests as `Busy`, so that callers ask other members, and passes queued jobs on to other
+    /// workers. Requests that have not started after a second are rejected, too. Running handlers get up to
+    /// [`leave_time`](crate::TalkConfig::leave_time). Meanwhile it waits like a [flush](Self::flush), as long as bytes make
+    /// progress and for up to 8 s, and then leaves like [`Node::leave`](swim_core::Node::leave). In the end,
     /// [`undelivered`](Self::undelivered) returns what has not arrived.
     ///
     /// Claims that wait for a lock fail at once. Leases last until no request is open, or the time for requests is over. The
@@ -41,7 +44,7 @@ impl Talk {
     }
 
     /// Leaves like [`leave`](Self::leave), and waits for requests and messages for this time, with or without progress.
-    /// It shortens a leave that has begun.
+    /// Queued requests may start in its first half. It shortens a leave that has begun.
     pub fn leave_within(&mut self, now: Instant, time: Duration) {
         self.on_leave_command(now, Command::LeaveWithin(time));
     }
@@ -65,9 +68,16 @@ impl Talk {
         } else {
             let leave = Leave::new(self.cx.now, command);
             self.cx.lifecycle = leave.lifecycle();
-            let goal = Goal::of_leave(self.recent_write());
-            self.leaving = Some(Leaving { leave, goal, lost: Lost::default() });
+            let goal = Goal::of_leave(self.unflushed_write());
+            self.leaving = Some(Leaving { leave, goal, lost: Lost::default(), unfinished: 0 });
+            if self.flushes.is_idle() {
+                self.losses.on_leave(&self.cx);
+            }
             self.cx.clear_topics();
+            self.stop_jobs();
+            if let Some(store) = &mut self.store {
+                store.on_leave(&self.cx);
+            }
             self.calls.on_leave(&mut self.cx);
             self.cx.links.start_flushing();
             if let Some(locks) = &mut self.locks {
@@ -97,11 +107,11 @@ impl Talk {
         };
         let facts = Facts {
             arrival,
-            is_serving: !self.responder.is_idle() || self.cx.inboxes.count_jobs() > 0,
+            is_serving: !self.responder.is_idle(),
+            has_jobs: self.cx.inboxes.count_jobs() > 0,
             has_chores: !self.cx.links.is_idle()
                 || self.publisher.has_gaps(&self.cx)
-                || self.locks.as_ref().is_some_and(|locks| !locks.is_released(self.cx.now))
-                || self.store.as_ref().is_some_and(|store| !store.is_handed_off(&self.cx)),
+                || self.locks.as_ref().is_some_and(|locks| !locks.is_released(self.cx.now)),
             is_held: self.cx.is_joining() || self.early.len() > 0,
             last_progress,
         };
@@ -133,8 +143,8 @@ impl Talk {
                     // Rule "readers are told".
                     self.publisher.give_up(&mut self.cx);
                     self.responder.report_unfinished(&mut self.cx);
-                    if let Some(store) = &mut self.store {
-                        store.on_left(&mut self.cx);
+                    if let Some(leaving) = &mut self.leaving {
+                        leaving.unfinished = self.responder.count_running(&self.cx);
                     }
                     self.cx.node.leave_within(self.cx.now, time);
                     // The first gossip round is due now, and the node may already have handled this timeout.
@@ -151,14 +161,11 @@ impl Talk {
     /// Returns what the leave waits for. While the program may still send, that is all that it has sent by now.
     pub(super) fn leave_goal(&self) -> Option<Goal> {
         let goal = self.leaving.as_ref()?.goal;
-        if self.cx.accepts_messages() {
-            // An old change is only a chore, unless the leave would take its only copy away. As a goal it is requested from
-            // all holders, so it ceases to be one before the review if the first two were not the only ones.
-            let without_copy = || self.store.as_ref()?.write_without_copy(&self.cx);
-            Some(Goal::of_leave(self.recent_write().or(goal.write).or_else(without_copy)))
+        Some(if self.cx.accepts_messages() {
+            Goal::of_leave(self.unflushed_write().or(goal.write))
         } else {
-            Some(goal)
-        }
+            goal
+        })
     }
 
     /// Returns whether this member leaves, and still waits for requests, messages or the release of a lock. For drivers.
@@ -175,32 +182,33 @@ impl Talk {
 
     /// Returns why the result of a leave is `false`, if it is.
     pub(super) fn leave_warning(&self) -> Option<String> {
-        self.leaving.as_ref()?;
+        let leaving = self.leaving.as_ref()?;
         // The node has its own warning about state channels.
         let messages = self.undelivered_with(None).map(|what| format!("left before all had arrived: {what}"));
-        let jobs = self.cx.inboxes.count_jobs();
+        let jobs = (self.cx.inboxes.count_jobs() + self.jobs.len()) as u64 + self.jobs.dropped;
         let jobs = (jobs > 0).then(|| format!("left with messages that no handler has begun: {jobs}"));
-        let warnings = [messages, jobs, self.cx.node.leave_warning()];
+        let handlers = leaving.unfinished.max(self.responder.count_running(&self.cx));
+        let handlers = (handlers > 0).then(|| {
+            format!("left before its handlers had ended: {handlers}; allow more time with `leave_within`")
+        });
+        let warnings = [messages, jobs, handlers, self.cx.node.leave_warning()];
         warnings.into_iter().flatten().reduce(|first, next| format!("{first}. It also {next}"))
     }
 
     /// Returns what has not arrived, with the writes to state channels up to this time.
     fn undelivered_with(&self, channels: Option<Instant>) -> Option<FlushError> {
-        let mut lost = if self.leaving.is_some() {
-            self.losses.due_at_leave(&self.cx)
-        } else {
-            self.losses.due(&self.cx)
-        };
-        let mut goal = Goal { ticket: None, write: self.recent_write(), channels, topics: None };
+        let (mut lost, is_leave) = (self.losses.due(), self.leaving.is_some());
+        let mut goal = Goal { ticket: None, write: self.unflushed_write(), channels, topics: None, is_leave };
         if let Some(leaving) = &self.leaving {
             lost.add(&leaving.lost);
             goal.write = goal.write.or(leaving.goal.write);
             if leaving.leave.end() == Some(End::Arrived) {
-                // Only responses of late handlers are left. Later calls end with an error.
+                // Only responses of late handlers and late jobs are left. Later calls end with an error.
                 for (member, tally) in self.cx.links.count_in_flight(Ticket::MAX) {
-                    *lost.by_member.entry(member).or_default() += tally.transient + tally.messages;
+                    *lost.by_member.entry(member).or_default() +=
+                        owed(&self.cx, member, tally.without(&[Cargo::Tracked])).total();
                 }
-                goal = Goal { ticket: Some(Ticket::default()), write: None, channels, topics: None };
+                goal = Goal { ticket: Some(Ticket::default()), channels, ..Goal::default() };
             }
         }
         if self.leaving.is_some() { self.report(goal, lost) } else { self.report_flush(goal, lost) }

@@ -25,7 +25,7 @@ const STALL_TIME: Duration = Duration::from_secs(4);
 const FIRST_COMMANDS: [Command; 5] = [
     Command::Leave { serve: SECOND },
     Command::Leave { serve: Duration::ZERO },
-    Command::Leave { serve: Duration::from_secs(6) },
+    Command::Leave { serve: SEND_TIME },
     Command::LeaveWithin(Duration::ZERO),
     Command::LeaveWithin(Duration::from_secs(6)),
 ];
@@ -86,6 +86,8 @@ struct World {
     last_byte: Option<Instant>,
     /// Time of the leave or of the join, whichever is later.
     joined: Instant,
+    /// Time of the leave or of the end of the request, whichever is later.
+    answered: Instant,
     promise: Promise,
     has_asked_again: bool,
     rejections: u8,
@@ -125,6 +127,7 @@ impl World {
             has_chore,
             last_byte: None,
             joined: now,
+            answered: now,
             promise,
             has_asked_again: false,
             rejections: 0,
@@ -145,7 +148,7 @@ impl World {
                 }
             }
             (Step::StartRequest, Request::Queued, _) => self.request = Request::Running,
-            (Step::Answer, Request::Running, _) => self.request = Request::Ended,
+            (Step::Answer, Request::Running, _) => (self.request, self.answered) = (Request::Ended, self.now),
             (Step::Send, _, Message::Arrived) if self.leave.lifecycle() == Lifecycle::Serving => {
                 self.message = Message::OnLink;
             }
@@ -181,12 +184,9 @@ impl World {
         let mut actions = self.leave.step(self.now, &Input::Time);
         if actions.contains(&Action::Reject) {
             self.rejections += 1;
-            law(
-                self.rejections == 1 && self.promise.serve_until <= self.now + SECOND / 10,
-                "rejected in time",
-            )?;
+            law(self.rejections == 1, "rejected in time")?;
             if self.request == Request::Queued {
-                self.request = Request::Ended;
+                (self.request, self.answered) = (Request::Ended, self.now);
             }
         }
         let facts = Facts {
@@ -196,6 +196,7 @@ impl World {
                 Message::Stranded => Arrival::NoPeer,
             },
             is_serving: self.request != Request::Ended,
+            has_jobs: false,
             has_chores: self.has_chore,
             is_held: self.message == Message::Held,
             last_progress: self.last_byte,
@@ -218,14 +219,13 @@ impl World {
     }
 
     fn is_busy(&self) -> bool {
-        (self.request != Request::Ended || self.has_chore) && self.now < self.promise.serve_until
+        let has_chore = self.has_chore && (self.promise.has_chosen_time || self.now < self.answered + SECOND);
+        (self.request != Request::Ended || has_chore) && self.now < self.promise.serve_until
     }
 
     fn is_stalled(&self) -> bool {
         let progress = self.joined.max(self.last_byte.unwrap_or(Instant::ZERO));
-        self.message == Message::OnLink
-            && !self.promise.has_chosen_time
-            && (progress + STALL_TIME).max(self.promise.serve_until) <= self.now
+        self.message == Message::OnLink && !self.promise.has_chosen_time && progress + STALL_TIME <= self.now
     }
 
     fn check_waiting(&self) -> Verdict {

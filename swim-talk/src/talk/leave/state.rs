@@ -1,7 +1,7 @@
 //! The leave of a member with messages: what it waits for, and why it stops.
 //!
 //! ```text
-//!             no request is open after a second, or their time is over
+//!             no handler has work after a second, or their time is over
 //!  Serving ───────────────────────────────────────────────────────────► Sending
 //!     │  answers open requests,                 accepts no new message,    │
 //!     │  whose handlers may send                delivers the others        │
@@ -14,7 +14,7 @@
 //! | [`End`] | when |
 //! |---|---|
 //! | `Arrived` | all that the program has sent or written [has arrived](crate::talk::flush), or is known to be lost |
-//! | `NoPeer` | no member is left to wait for, and none could take the rest: no seed has responded, or all others have failed |
+//! | `NoPeer` | no member is left to wait for, and none could take the rest: no seed has responded, all others have failed, or none has a store |
 //! | `NoProgress` | no receiver has sent a byte for 4 s, and the program has not chosen the time |
 //! | `TimeIsUp` | after 8 s, or the time that the program has chosen |
 //!
@@ -25,22 +25,23 @@
 //!
 //! * No message or change of the key-values is unconfirmed. `Arrived` ensures that. After another end, it holds only if the
 //!   rest arrives during the announcement, or if the program has sent nothing that `NoPeer` leaves behind.
-//! * No message was lost, apart from those that a flush has reported before the leave began, and those that are too old to matter.
-//! * No message still waits for a handler of this member. A handler that is cut off does not count: its caller gets an error,
-//!   and a told message is counted as dropped.
+//! * No message was lost, apart from those that a flush has reported before the leave began.
+//! * Each handler has ended, and each job has run or has gone to [another worker](crate::talk::jobs).
+//! * A member that stays has the copies of key-values that this one holds.
 //! * Another member has each write to a state channel. The node waits for that itself.
 //!
-//! The first member of a cluster needs no confirmation; a seed counts as that if no other one has ever responded. Neither does
-//! a member whose peers have all *left*. If none is live and one has *failed*, that one may be running behind a partition. A
-//! write or a broadcast that no member is known to have then makes the result `false`.
+//! The first member of a cluster needs no confirmation. Neither does a member whose peers have all *left*. If none is live and one
+//! has *failed*, or a seed has never responded, that one may be running behind a partition. A write or a broadcast that no member is
+//! known to have then makes the result `false`.
 //!
 //! # Rules
 //!
 //! [`Leave::step`] is the only transition. Each branch that keeps a rule names it, and `model` checks them in all orders of steps.
 //!
 //! * **Requests get their time.** No end comes while a request is open and the time for requests lasts.
+//!   Queued jobs count while handlers keep starting.
 //! * **Leases last** for just as long. Then they end, and their release is a chore that the leave waits for.
-//! * **Rejected in time.** Requests that have not started are rejected once, early enough for the errors to arrive.
+//! * **Rejected in time.** Requests that have not started are rejected once, early enough for the others to finish.
 //! * **No needless wait.** The leave ends in the step in which nothing is left to wait for.
 //! * **Progress is waited for.** A receiver that sends bytes is not given up before the time is up.
 //! * **Bounded.** No input makes a leave longer.
@@ -58,10 +59,9 @@ use crate::talk::flush::{Arrival, End};
 const SEND_TIME: Duration = Duration::from_secs(8);
 /// Time without a byte from any receiver after which they are given up. A link that hangs is replaced within it.
 const STALL_TIME: Duration = Duration::from_secs(4);
-/// Time for which tasks of the program may go on sending when no request is open.
+/// Time for which queued requests may still start, and tasks of the program may go on sending. After the last handler, it is the
+/// time for chores, and for the next job to start.
 const GRACE: Duration = Duration::from_secs(1);
-/// Time before the end of a leave at which requests that have not started are rejected, so that the errors still arrive.
-const REJECT_AHEAD: Duration = Duration::from_millis(100);
 
 #[cfg_attr(test, derive(Clone, Debug, Hash))]
 pub(super) struct Leave {
@@ -77,6 +77,8 @@ pub(super) struct Leave {
 #[cfg_attr(test, derive(Debug, Hash))]
 struct Limits {
     since: Instant,
+    /// End of the time in which queued requests may start. It is no later than `serve_until`.
+    rejects_at: Instant,
     /// End of the time for open requests. It is no later than `until`.
     serve_until: Instant,
     until: Instant,
@@ -97,6 +99,8 @@ enum State {
 struct Wait {
     /// Time since which all messages are on links; `None` while some are held.
     linked_since: Option<Instant>,
+    /// Time since which no request is open; `None` while one is.
+    idle_since: Option<Instant>,
     review_at: Instant,
 }
 
@@ -122,9 +126,11 @@ pub(super) enum Input {
 pub(super) struct Facts {
     /// Of all that the program has sent or written.
     pub(super) arrival: Arrival,
-    /// Whether a request is open, or a message waits for a handler.
+    /// Whether a request is open, or the handler of a job runs.
     pub(super) is_serving: bool,
-    /// Whether a control message, a gap, the release of a lock, or an old change of the key-values is unconfirmed.
+    /// Whether a job waits for a handler.
+    pub(super) has_jobs: bool,
+    /// Whether a control message, a gap or the release of a lock is unconfirmed.
     pub(super) has_chores: bool,
     /// Whether messages wait for the join, or for room since then. They do not wait for a link.
     pub(super) is_held: bool,
@@ -147,13 +153,14 @@ pub(super) enum Action {
 
 impl Leave {
     pub(super) fn new(now: Instant, command: Command) -> Self {
-        let (serve, send, needs_progress) = match command {
-            Command::Leave { serve } => (serve, SEND_TIME.max(serve), true),
-            Command::LeaveWithin(time) => (time, time, false),
+        let (start, serve, send, needs_progress) = match command {
+            Command::Leave { serve } => (GRACE.min(serve / 2), serve, SEND_TIME.max(serve), true),
+            Command::LeaveWithin(time) => (time / 2, time, time, false),
         };
+        let (rejects_at, serve_until, until) = (now + start, now + serve, now + send);
         Self {
-            limits: Limits { since: now, serve_until: now + serve, until: now + send, needs_progress },
-            state: State::Serving(Wait { linked_since: None, review_at: now }),
+            limits: Limits { since: now, rejects_at, serve_until, until, needs_progress },
+            state: State::Serving(Wait { linked_since: None, idle_since: None, review_at: now }),
             has_rejected: false,
             has_leases: true,
         }
@@ -165,6 +172,7 @@ impl Leave {
         match (self.state, input) {
             // Rule "bounded": a command can only shorten the limits.
             (state, &Input::Command(Command::LeaveWithin(time))) => {
+                limits.rejects_at = limits.rejects_at.min(now + time / 2);
                 limits.serve_until = limits.serve_until.min(now + time);
                 limits.until = limits.until.min(now + time);
                 if let State::Announcing { .. } = state {
@@ -173,26 +181,29 @@ impl Leave {
             }
             // The handlers no longer run.
             (_, Input::Command(Command::Leave { serve })) if serve.is_zero() => {
+                limits.rejects_at = limits.rejects_at.min(now);
                 limits.serve_until = limits.serve_until.min(now);
             }
             // Such as the drop of the last handle, which must not shorten the time that the program has chosen.
             (_, Input::Command(Command::Leave { .. })) => {}
 
             // Rule "rejected in time": their callers can still ask another member.
-            (_, Input::Time) if !self.has_rejected && limits.rejects_at() <= now => {
+            (_, Input::Time) if !self.has_rejected && limits.rejects_at <= now => {
                 self.has_rejected = true;
                 actions.push(Action::Reject);
             }
             (_, Input::Time) => {}
 
             (State::Serving(wait) | State::Sending(wait), Input::Review(facts)) => {
-                let has_time = now < limits.serve_until;
+                let wait =
+                    Wait { idle_since: wait.idle_since.or(Some(now)).filter(|_| !facts.is_serving), ..wait };
+                let has_work = (facts.is_serving || facts.has_jobs) && now < limits.busy_until(wait);
                 // Rule "leases last": a handler may hold a lock, and would be cut off with its lease.
-                if self.has_leases && !(facts.is_serving && has_time) {
+                if self.has_leases && !has_work {
                     self.has_leases = false;
                     actions.push(Action::EndLeases);
                 }
-                let may_send = has_time && (facts.is_serving || now < limits.since + GRACE);
+                let may_send = has_work || now < limits.serve_until.min(limits.since + GRACE);
                 self.state = match limits.review(now, wait, facts) {
                     Ok(wait) if may_send && matches!(self.state, State::Serving(_)) => State::Serving(wait),
                     Ok(wait) => State::Sending(wait),
@@ -211,8 +222,8 @@ impl Leave {
 impl Limits {
     /// Returns how the wait goes on, or its end.
     fn review(self, now: Instant, wait: Wait, facts: &Facts) -> Result<Wait, End> {
-        // Rule "requests get their time". Chores are not worth more than that time.
-        let is_busy = (facts.is_serving || facts.has_chores) && now < self.serve_until;
+        // Rule "requests get their time".
+        let is_busy = (facts.is_serving || facts.has_jobs || facts.has_chores) && now < self.busy_until(wait);
         // Rule "no needless wait".
         match facts.arrival {
             Arrival::Complete if !is_busy => return Err(End::Arrived),
@@ -228,23 +239,26 @@ impl Limits {
         if self.needs_progress && facts.arrival == Arrival::Pending {
             // Rule "progress is waited for": no receiver is to blame for the time in which messages were held.
             let progress = linked_since.unwrap_or(now).max(facts.last_progress.unwrap_or(Instant::ZERO));
-            // Rule "requests get their time".
-            let stalls_at = (progress + STALL_TIME).max(self.serve_until);
-            if stalls_at <= now {
+            let stalls_at = progress + STALL_TIME;
+            if now < stalls_at {
+                review_at = review_at.min(stalls_at);
+            } else if !is_busy {
                 return Err(End::NoProgress);
             }
-            review_at = review_at.min(stalls_at);
         }
-        for at in [self.since + GRACE, self.rejects_at(), self.serve_until] {
+        for at in [self.since + GRACE, self.rejects_at, self.busy_until(wait)] {
             if now < at {
                 review_at = review_at.min(at);
             }
         }
-        Ok(Wait { linked_since, review_at })
+        Ok(Wait { linked_since, review_at, ..wait })
     }
 
-    fn rejects_at(self) -> Instant {
-        self.serve_until.min(self.until - REJECT_AHEAD.min(self.until.since(self.since) / 4))
+    /// Returns the end of the time for handlers and chores. Without an open request, nobody may read the queued jobs.
+    fn busy_until(self, wait: Wait) -> Instant {
+        wait.idle_since
+            .filter(|_| self.needs_progress)
+            .map_or(self.serve_until, |at| self.serve_until.min(at + GRACE))
     }
 }
 
