@@ -403,7 +403,10 @@ impl Handle<Talk> {
         topic: &Topic<Q, A, F>,
         rules: SubscribeOptions,
     ) -> Result<Requests<Q, A, F>, RegisterError> {
-        Ok(Requests { inner: self.inner().requests(topic, rules)?, reader: Some(request_token()) })
+        Ok(Requests {
+            inner: self.inner().requests(topic, rules.blocking_handlers())?,
+            reader: Some(request_token()),
+        })
     }
 
     /// Returns whether the caller no longer waits for a response. A long-running handler should check this from time to

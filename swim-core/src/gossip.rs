@@ -128,6 +128,10 @@ impl Gossip {
         self.count(|(kind, _)| matches!(kind, Kind::OwnRegister | Kind::ForeignRegister))
     }
 
+    pub(crate) fn has_own_registers(&self) -> bool {
+        self.count(|(kind, _)| matches!(kind, Kind::OwnRegister)) > 0
+    }
+
     fn count(&self, is_counted: impl Fn((Kind, Class)) -> bool) -> usize {
         self.queues.iter().zip(QUEUES).filter(|&(_, id)| is_counted(id)).map(|(queue, _)| queue.len()).sum()
     }

@@ -22,6 +22,8 @@ pub(crate) enum Timer {
     Seed,
     /// Takes the next step of a search for the cluster.
     Search,
+    /// Pings a seed that is not a live member.
+    AbsentSeed,
     /// Ends a leaving node.
     Leave,
     /// Reconnects to lost members.
@@ -48,7 +50,7 @@ pub(crate) enum Timer {
 
 /// Number of timers that exist once.
 const SINGLES: usize = FIRST_RELAY as usize;
-const FIRST_RELAY: u32 = 12;
+const FIRST_RELAY: u32 = 13;
 const FIRST_STREAM: u32 = FIRST_RELAY + 256;
 const FIRST_CONFLICT: u32 = FIRST_STREAM + 256;
 const FIRST_EXIT: u32 = FIRST_CONFLICT + 256;
@@ -71,6 +73,7 @@ impl Timer {
             Self::Handoff => 9,
             Self::EarlyGossip => 10,
             Self::Search => 11,
+            Self::AbsentSeed => 12,
             Self::Relay(slot) => FIRST_RELAY + u32::from(slot),
             Self::Stream(slot) => FIRST_STREAM + u32::from(slot),
             Self::Conflict(slot) => FIRST_CONFLICT + u32::from(slot),
@@ -95,6 +98,7 @@ impl Timer {
             9 => Self::Handoff,
             10 => Self::EarlyGossip,
             11 => Self::Search,
+            12 => Self::AbsentSeed,
             FIRST_RELAY..FIRST_STREAM => Self::Relay((number - FIRST_RELAY) as u8),
             FIRST_STREAM..FIRST_CONFLICT => Self::Stream((number - FIRST_STREAM) as u8),
             FIRST_CONFLICT..FIRST_EXIT => Self::Conflict((number - FIRST_CONFLICT) as u8),
@@ -351,6 +355,7 @@ mod tests {
             Timer::LostAddresses,
             Timer::EarlyGossip,
             Timer::Search,
+            Timer::AbsentSeed,
             Timer::Relay(0),
             Timer::Relay(255),
             Timer::Stream(0),

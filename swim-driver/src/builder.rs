@@ -236,13 +236,15 @@ impl<S> Builder<S> {
         }
         let place = self.bind_sockets()?;
         let (mut node, state) = self.create_node(&name, &place)?;
-        let Place { binding, bound, discovery, follows_address, selector, .. } = place;
+        let Place { binding, bound, is_fixed, discovery, follows_address, selector, .. } = place;
         node.watch_exits();
         node.report_loss();
         node.join(Instant::ZERO, &discovery.addrs);
         // Joins may be waiting at the listener, and are answered before the lookups start.
         if !discovery.names.is_empty() && bound.as_ip().is_some() {
             node.describe_seeds(Instant::ZERO, SeedList::Pending);
+        } else if self.join.is_empty() && is_fixed {
+            node.describe_seeds(Instant::ZERO, SeedList::OnlySelf);
         }
 
         let launch = Launch {
@@ -294,6 +296,10 @@ impl<S> Builder<S> {
             }
         }
 
+        let is_fixed = match &bind {
+            OwnEndpoint::Addr(addr) => addr.as_ip().is_none_or(|addr| addr.port() != 0),
+            OwnEndpoint::Port(port) => *port != 0,
+        };
         let (binding, bound) = match bind {
             OwnEndpoint::Addr(addr) if self.transport.is_some() => {
                 (Binding::Carried(Outbox::default()), addr)
@@ -326,7 +332,16 @@ impl<S> Builder<S> {
         };
         let discovery = Discovery { addrs: seeds, names: hosts, advertise: None };
         let selector = selected.map(|(selector, _)| selector);
-        Ok(Place { binding, bound, addr, wildcard_without_seeds, discovery, follows_address, selector })
+        Ok(Place {
+            binding,
+            bound,
+            is_fixed,
+            addr,
+            wildcard_without_seeds,
+            discovery,
+            follows_address,
+            selector,
+        })
     }
 
     /// Creates the node with its saved state, its registers and its bans.
@@ -435,6 +450,8 @@ impl<S> Builder<S> {
 struct Place {
     binding: Binding,
     bound: Addr,
+    /// Set unless the system has chosen the port. Only then can others have this member as their seed from an earlier run.
+    is_fixed: bool,
     /// The advertised address.
     addr: Addr,
     /// The bound address, if neither it nor a seed says which one to advertise.

@@ -7,10 +7,10 @@ use std::time::{Duration, Instant as StdInstant, SystemTime, UNIX_EPOCH};
 
 use swim_core::{Epoch, Instant};
 
-/// Time since a driver started, which is the machine's [`Instant::ZERO`].
+/// Time since a driver started, which is the machine's [`Instant::ZERO`]. It includes the time in which the host was suspended.
 #[derive(Clone, Copy, Debug)]
 pub struct Clock {
-    started: StdInstant,
+    started: Duration,
 }
 
 /// The clock that the handles of a machine use.
@@ -68,13 +68,13 @@ impl Time {
 
 impl Clock {
     pub(crate) fn start() -> Self {
-        Self { started: monotonic() }
+        Self { started: uptime() }
     }
 
     /// Returns the current time of the machine.
     #[must_use]
     pub fn now(self) -> Instant {
-        Instant::ZERO + (monotonic() - self.started)
+        Instant::ZERO + uptime().saturating_sub(self.started)
     }
 
     /// Converts a time of the machine to that of the operating system. The result is at most a day from now, because
@@ -82,7 +82,8 @@ impl Clock {
     #[must_use]
     pub fn at(self, instant: Instant) -> StdInstant {
         const DAY: Duration = Duration::from_secs(24 * 60 * 60);
-        self.started + instant.min(self.now() + DAY).since(Instant::ZERO)
+        let left = instant.since(self.now()).min(DAY);
+        monotonic() + left
     }
 }
 
@@ -91,69 +92,23 @@ pub(crate) fn monotonic() -> StdInstant {
     StdInstant::now()
 }
 
-/// Notices that the host was suspended, by comparing a clock that counts that time with one that does not.
-#[cfg(feature = "talk")]
-pub(crate) struct SuspendDetector {
-    last: Option<Readings>,
+/// Reads a clock that keeps running while the host is suspended, so that a suspend looks like any other pause.
+#[cfg(unix)]
+fn uptime() -> Duration {
+    use rustix::time::{ClockId, clock_gettime};
+    let clock = cfg_select! {
+        any(target_os = "linux", target_os = "android") => ClockId::Boottime,
+        _ => ClockId::Monotonic,
+    };
+    Duration::try_from(clock_gettime(clock)).unwrap_or_default()
 }
 
-/// Readings of the clock that counts a suspend, and just before and after it of the one that does not.
-#[cfg(feature = "talk")]
-#[derive(Clone, Copy)]
-struct Readings {
-    before: Duration,
-    total: Duration,
-    after: Duration,
-}
-
-#[cfg(feature = "talk")]
-impl SuspendDetector {
-    /// Half of the margin that the shortest lease has for clocks.
-    const TOLERANCE: Duration = Duration::from_millis(10);
-
-    pub(crate) fn new() -> Self {
-        Self { last: Self::read() }
-    }
-
-    /// Returns whether the host was suspended since the last call.
-    pub(crate) fn was_suspended(&mut self) -> bool {
-        self.compare(Self::read())
-    }
-
-    fn compare(&mut self, readings: Option<Readings>) -> bool {
-        let Some((last, next)) = std::mem::replace(&mut self.last, readings).zip(readings) else {
-            return false;
-        };
-        // The outer readings, so that a thread that was preempted between two of them raises no false alarm.
-        let awake = next.after.saturating_sub(last.before);
-        // On some systems a time daemon slews only one of the clocks.
-        next.total.saturating_sub(last.total) > awake + awake / 1_000 + Self::TOLERANCE
-    }
-
-    #[cfg(any(target_os = "linux", target_os = "android"))]
-    fn read() -> Option<Readings> {
-        use rustix::time::{ClockId, clock_gettime};
-        let read = |clock| Duration::try_from(clock_gettime(clock)).ok();
-        let before = read(ClockId::Monotonic)?;
-        let total = read(ClockId::Boottime)?;
-        Some(Readings { before, total, after: read(ClockId::Monotonic)? })
-    }
-
-    /// On macOS, `CLOCK_MONOTONIC` counts a suspend, and the clock of the standard library does not.
-    #[cfg(all(unix, not(any(target_os = "linux", target_os = "android"))))]
-    fn read() -> Option<Readings> {
-        static ORIGIN: std::sync::LazyLock<StdInstant> = std::sync::LazyLock::new(monotonic);
-        let origin = *ORIGIN;
-        let before = monotonic() - origin;
-        let total = Duration::try_from(rustix::time::clock_gettime(rustix::time::ClockId::Monotonic)).ok()?;
-        Some(Readings { before, total, after: monotonic() - origin })
-    }
-
-    /// On Windows, the clock of the standard library counts a suspend.
-    #[cfg(windows)]
-    fn read() -> Option<Readings> {
-        None
-    }
+/// On Windows, the clock of the standard library counts a suspend.
+#[cfg(windows)]
+fn uptime() -> Duration {
+    static ORIGIN: std::sync::LazyLock<StdInstant> = std::sync::LazyLock::new(monotonic);
+    let origin = *ORIGIN;
+    monotonic() - origin
 }
 
 /// Returns a new epoch for a member: the milliseconds since 1970, or the last result in this process plus one, if that
@@ -186,22 +141,6 @@ pub fn seed() -> io::Result<[u8; 32]> {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[cfg(feature = "talk")]
-    #[test]
-    fn a_suspend_is_noticed_once_and_a_preemption_is_none() {
-        let mut detector = SuspendDetector { last: None };
-        let mut compare = |millis: [u64; 3]| {
-            let [before, total, after] = millis.map(Duration::from_millis);
-            detector.compare(Some(Readings { before, total, after }))
-        };
-        assert!(!compare([0, 5_000, 0]));
-        assert!(!compare([100, 5_900, 900]));
-        assert!(!compare([1_000, 6_000, 1_800]));
-        assert!(!compare([2_000, 7_000, 2_000]));
-        assert!(compare([2_100, 7_120, 2_100]));
-        assert!(!compare([2_200, 7_220, 2_200]));
-    }
 
     #[test]
     fn every_epoch_is_larger_than_the_one_before() {

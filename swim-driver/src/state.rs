@@ -51,11 +51,13 @@ pub(crate) struct Shared<M: Machine> {
     pub(crate) state_file_closer: OnceLock<StateWrite<M>>,
     /// Set with it; see `StateFile::save_now`.
     pub(crate) state_file_saver: OnceLock<StateWrite<M>>,
+    /// Path of the state file.
+    pub(crate) state_file: OnceLock<std::path::PathBuf>,
     pub(crate) process: Process,
 }
 
 type StateWrite<M> = Box<dyn Fn(&Shared<M>) + Send + Sync>;
-type ClockCheck<M> = Box<dyn FnMut(&mut M, Instant) -> Option<Instant> + Send + Sync>;
+type ClockCheck<M> = fn(&M, Instant) -> Option<Instant>;
 
 // A program can catch a panic and continue to use its handles: a panic under the lock ends the machine, and the other
 // fields are always consistent.
@@ -99,7 +101,7 @@ pub(crate) struct State<M: Machine> {
     pub(crate) next_warning: Option<fn(&mut M) -> Option<String>>,
     /// Set if the member logs a warning when it becomes lossy.
     pub(crate) loss_warning: Option<LossWarning<M>>,
-    /// Tells the machine if the host was suspended. Returns the time for the next check, while one is needed.
+    /// Returns the time for the next look at the clock, while the machine must soon notice a suspend of the host.
     pub(crate) check_clock: Option<ClockCheck<M>>,
     /// Sends datagrams through the transport of the program, after its runtime has ended.
     pub(crate) last_sender: Option<Sender>,
@@ -226,6 +228,7 @@ impl<M: Machine> Shared<M> {
             runtime: OnceLock::new(),
             address: Mutex::default(),
             discovery: AtomicU64::default(),
+            state_file: OnceLock::new(),
             state_file_closer: OnceLock::new(),
             state_file_saver: OnceLock::new(),
             process: Process::default(),
@@ -354,8 +357,8 @@ impl<M: Machine> State<M> {
         Some(earlier(earlier(earlier(deadline, io_deadline), self.alarm), next_check))
     }
 
-    pub(crate) fn check_clock(&mut self, now: Instant) -> Option<Instant> {
-        self.check_clock.as_mut().and_then(|check| check(&mut self.machine, now))
+    fn check_clock(&self, now: Instant) -> Option<Instant> {
+        self.check_clock.and_then(|check| check(&self.machine, now))
     }
 
     /// Takes the next event from the machine if a task waits for one, and wakes the tasks whose condition is met.

@@ -215,6 +215,7 @@ impl StateFile {
         mut report: impl FnMut(Option<&str>) + Send + 'static,
     ) -> io::Result<JoinHandle<()>> {
         let shared = Arc::clone(handle.shared());
+        let _first = shared.state_file.set(self.file.clone());
         let writer = Arc::new(Writer { lock: Arc::clone(&self.lock), file: Mutex::new(Some(self)) });
         let closer = Arc::clone(&writer);
         let _first = shared.state_file_closer.set(Box::new(move |shared| closer.close(shared)));

@@ -7,8 +7,8 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use swim_core::{
-    Addr, ClusterId, Config, Epoch, Instant, Key, Keyring, Local, Name, Node, Record, Snapshot, ZONE,
-    is_reserved,
+    Addr, ClusterId, Config, Epoch, Instant, Key, Keyring, Local, Name, Node, Record, SeedList, Snapshot,
+    ZONE, is_reserved,
 };
 use swim_driver::internal::copy_snapshot;
 use swim_talk::{Talk, TalkConfig};
@@ -110,6 +110,9 @@ impl Starter {
             set.unwrap_or_else(|error| panic!("the zone of {name}: {error}"));
         }
         node.join(now, &seeds);
+        if seeds.is_empty() {
+            node.describe_seeds(now, SeedList::OnlySelf);
+        }
         Talk::new(node, self.talk).unwrap_or_else(|error| panic!("the settings of {name}: {error}"))
     }
 }

@@ -20,6 +20,7 @@ use clap::Args;
 use smol::net::TcpListener;
 use swim_core::{Instant, SeedList};
 use swim_driver::Events;
+use swim_driver::endpoint::Endpoint;
 use swim_driver::internal::{StateFile, follow_selector};
 use swim_talk::Talk;
 use swim_trace::Recording;
@@ -154,6 +155,9 @@ fn spawn(settings: &Settings, mut node: Talk, sockets: Sockets) -> Result<(Handl
     let has_other_addrs = seeds.addrs.iter().any(|addr| addr.clone().canonical() != own);
     if has_other_addrs || has_lookups && sockets.local_addr().as_ip().is_some() {
         node.describe_seeds(Instant::ZERO, SeedList::Pending);
+    } else if !matches!(&settings.bind, Some(Endpoint::Host(host)) if host.port == 0) {
+        // Other members may have this address as their seed from an earlier run.
+        node.describe_seeds(Instant::ZERO, SeedList::OnlySelf);
     }
     let started = settings.adapter.spawn(node, sockets);
     let (handle, events) =

@@ -17,7 +17,8 @@
 //! * **A confirmed write outlives its holder.** A member that announces its leave confirms nothing, and hands on the recent
 //!   records that it has (see [`custody`]).
 //! * **Equal at rest.** Pings carry a checksum of all records (see [`repair`]).
-//! * **A removal is a write.** Its tombstone is kept for [`tombstone`](crate::Config::tombstone).
+//! * **A removal is a write.** Its tombstone stays, so that a member that was away for any time cannot bring the value back. Only
+//!   when the table fills up, the oldest ones are dropped, and none before [`tombstone`](crate::Config::tombstone).
 
 mod custody;
 mod repair;
@@ -54,6 +55,8 @@ pub(crate) struct Channels {
     handoffs: u32,
     /// Time of the last change of a record.
     changed_at: Option<Instant>,
+    /// Largest stamp of a tombstone that was dropped for room.
+    forgotten_stamp: Option<u64>,
     repair: Repair,
     custody: Custody,
 }
@@ -69,6 +72,8 @@ pub(crate) enum Standing {
 struct OwnWrite {
     record: Record,
     number: u64,
+    /// Time of the oldest unconfirmed write to the channel, which this one may have replaced.
+    since: Instant,
 }
 
 impl Channels {
@@ -78,7 +83,7 @@ impl Channels {
 
     /// Returns the number of unconfirmed writes that were made no later than this.
     pub(crate) fn count_unconfirmed_until(&self, time: Instant) -> usize {
-        self.unconfirmed.values().filter(|own| own.record.age.at <= time).count()
+        self.unconfirmed.values().filter(|own| own.since <= time).count()
     }
 }
 
@@ -117,7 +122,8 @@ impl Channels {
         self.adopt(cx, record.clone(), Relay::Forward);
         self.writes += 1;
         self.handoffs = 0;
-        self.unconfirmed.insert(record.channel.clone(), OwnWrite { record, number: self.writes });
+        let since = self.unconfirmed.get(&record.channel).map_or(record.age.at, |own| own.since);
+        self.unconfirmed.insert(record.channel.clone(), OwnWrite { record, number: self.writes, since });
         let due = cx.now + cx.config.settle_time(cx.table.live());
         cx.timers.set(Timer::Handoff, cx.timers.deadline(Timer::Handoff).map_or(due, |set| set.min(due)));
     }
@@ -175,17 +181,26 @@ impl Channels {
 
     /// Opens a stream that sends the unconfirmed writes, and receives the records that differ.
     fn dial(&self, cx: &mut Context, to: Addr) {
-        cx.dial_for_repair(Purpose::Channels { writes: self.writes }, to);
+        cx.dial_for_repair(Purpose::Channels { writes: self.writes, since: cx.now }, to);
     }
 
     pub(crate) fn unconfirmed_records(&self, cx: &Context) -> Vec<RecordIndex> {
         self.unconfirmed.keys().filter_map(|channel| cx.channels.index_of(channel)).collect()
     }
 
-    /// Records that a member has responded to the writes up to this number.
-    pub(crate) fn on_stream_response(&mut self, cx: &mut Context, sender: Standing, writes: u64) {
+    /// Records that a member has responded to the writes up to this number, which were all until `dialed`.
+    pub(crate) fn on_stream_response(
+        &mut self,
+        cx: &mut Context,
+        sender: Standing,
+        writes: u64,
+        dialed: Instant,
+    ) {
         match sender {
-            Standing::Stays => self.unconfirmed.retain(|_, own| own.number > writes),
+            Standing::Stays => self.unconfirmed.retain(|_, own| {
+                own.since = own.since.max(dialed + Duration::from_nanos(1)).min(own.record.age.at);
+                own.number > writes
+            }),
             // The pause lets this node verify the leave, so that it tries another member.
             Standing::Leaves => cx.bring_forward(Timer::Handoff, cx.config.gossip_interval / 4),
         }
@@ -209,8 +224,10 @@ impl Channels {
         };
         let age = record.age.get(cx.now);
         // Members forget a tombstone at slightly different times, and would pass it back and forth.
-        let is_expired = record.value.is_none() && age >= cx.config.tombstone;
-        if is_expired && relay == Relay::Forward && cx.channels.find(&record.channel).is_none() {
+        let is_forgotten = record.value.is_none()
+            && Some(record.stamp) <= self.forgotten_stamp
+            && age >= cx.config.tombstone;
+        if is_forgotten && cx.channels.find(&record.channel).is_none() {
             return;
         }
         self.adopt(cx, record.clone(), relay);
@@ -235,12 +252,13 @@ impl Channels {
         }
     }
 
-    /// Forgets the channels that were removed long ago, and the custody of old records.
+    /// Forgets the oldest removals if the table needs room, and the custody of old records.
     pub(crate) fn forget_tombstones(&mut self, cx: &mut Context) {
         self.custody.expire(cx);
-        for channel in cx.channels.removed_before(cx.config.tombstone, cx.now) {
+        for (stamp, channel) in cx.channels.surplus_tombstones(cx.config.tombstone, cx.now) {
             cx.channels.forget(&channel);
             self.unconfirmed.remove(&channel);
+            self.forgotten_stamp = self.forgotten_stamp.max(Some(stamp));
         }
     }
 }

@@ -2,6 +2,7 @@
 //! member that follows from them.
 
 use alloc::boxed::Box;
+use alloc::vec::Vec;
 use core::cmp::Ordering;
 use core::time::Duration;
 
@@ -163,6 +164,24 @@ impl Detector {
         }
         hide_member(cx, index);
         cx.timers.set(Timer::Member(index), end);
+    }
+
+    /// Forgets all live members if this node has not run for so long that the cluster may have forgotten some of them. It would
+    /// otherwise introduce those again. Their addresses remain, as after a restart. Returns whether it has done so.
+    pub(crate) fn forget_outdated_members(&mut self, cx: &mut Context, stall: Duration) -> bool {
+        if stall < (cx.config.tombstone / 2).max(cx.config.longest_suspicion(cx.table.live())) {
+            return false;
+        }
+        let others = cx.table.others();
+        let members: Vec<_> = (0..others.len()).filter_map(|place| others.get(place)).collect();
+        for index in members {
+            let Some(row) = cx.table.row(index) else { continue };
+            let status = Status::Dead { by: cx.id() };
+            let dead = Belief { addr: row.addr(), epoch: row.epoch, incarnation: row.incarnation, status };
+            self.update_member(cx, index, dead, Relay::Suppress);
+            self.forget_member(cx, index);
+        }
+        true
     }
 
     /// Removes a member that has failed or left. `node::per_member` lists the state about it.

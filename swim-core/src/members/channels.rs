@@ -22,6 +22,8 @@ pub const CHANNELS_MAX: usize = 1_024;
 pub(crate) const PER_MILLISECOND: u64 = 4;
 /// Number of records, with those of removed channels, from which a member creates no further one.
 const CREATED_MAX: usize = 4 * CHANNELS_MAX;
+/// Number of records beyond which old tombstones are dropped.
+const KEPT_MAX: usize = CREATED_MAX / 2;
 /// Maximum number of records. It leaves room for those that were created on both sides of a partition.
 const RECORDS_MAX: usize = 2 * CREATED_MAX;
 
@@ -262,13 +264,14 @@ impl ChannelTable {
         }
     }
 
-    /// Returns the channels that were removed at least this long ago.
-    pub(crate) fn removed_before(&self, age: Duration, now: Instant) -> Vec<Arc<str>> {
-        if self.values == self.by_name.len() {
-            return Vec::new();
-        }
+    /// Returns the tombstones of at least this age for which there is no room, with their stamps. All members choose the same ones.
+    pub(crate) fn surplus_tombstones(&self, age: Duration, now: Instant) -> Vec<(u64, Arc<str>)> {
+        let Some(surplus @ 1..) = self.by_name.len().checked_sub(KEPT_MAX) else { return Vec::new() };
         let expired = self.records().filter(|record| record.value.is_none() && record.age.get(now) >= age);
-        expired.map(|record| record.channel.clone()).collect()
+        let mut expired: Vec<_> = expired.map(|record| (record.stamp, record.channel.clone())).collect();
+        expired.sort_unstable();
+        expired.truncate(surplus);
+        expired
     }
 
     pub(crate) fn forget(&mut self, channel: &str) {

@@ -69,6 +69,7 @@ impl Node {
             inbound: super::inbound::Inbound::default(),
             channels: Channels::default(),
             handoff: Handoff::Idle,
+            recent_tags: super::RecentTags::default(),
             leave_confirmed_by: BTreeSet::new(),
             introductions,
             subject_pings: RateLimit::default(),

@@ -12,7 +12,7 @@ use crate::event::{Event, JoinFailure};
 use crate::gossip::Relay;
 use crate::machine::{Instant, Machine, StreamId, StreamInput, Transmit};
 use crate::members::MemberIndex;
-use crate::members::registers::{LOSSY, Register, RegisterError, validate};
+use crate::members::registers::{LOSSY, Register, RegisterError, is_reserved, validate};
 use crate::node::Node;
 use crate::node::handoff::HANDOFF_TIME;
 use crate::node::metrics::Metrics;
@@ -150,6 +150,9 @@ impl Node {
             // The limits belong to the application, so the report of packet loss gives up its room.
             let has_made_room = key != LOSSY && self.withdraw_loss_report_for(&register);
             return if has_made_room { self.write_register(now, key, value) } else { Err(error) };
+        }
+        if !is_reserved(key) {
+            self.recent_tags.on_write(&self.cx);
         }
         self.cx.stamp = stamp;
         Ok(())

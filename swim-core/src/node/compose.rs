@@ -103,7 +103,7 @@ impl Node {
                 let len_max = if piggyback == Piggyback::Allowed { usize::MAX } else { request_len };
                 // Any ack can confirm a leave, also that of a regular probe.
                 let last_values = if piggyback == Piggyback::Allowed && self.cx.is_leaving() {
-                    self.routine_tags()
+                    self.recent_tags.for_ack(&self.cx)
                 } else {
                     Vec::new()
                 };

@@ -1,4 +1,5 @@
-//! The first part of a leave: the node waits until another member has its writes to state channels.
+//! The first part of a leave: the node waits until another member has its writes to state channels, and until its
+//! [recent tags](super::recent_tags) fit the announcement or have spread.
 //!
 //! ```text
 //!          leave                  another member is known
@@ -45,6 +46,8 @@ pub(super) enum End {
     /// Members may miss them, and none can be reached.
     NoPeer,
     TimeIsUp,
+    /// Gossip has not had the time to spread the tags.
+    TagsCutShort,
 }
 
 /// The members that could take a write.
@@ -53,7 +56,7 @@ pub(super) enum Receivers {
     Live,
     /// The wait for the join ends at this time; `None` while a seed is responding.
     Awaited(Option<Instant>),
-    /// No seed has responded, or the others have failed.
+    /// No seed has responded, also if this node is one of them, or the others have failed.
     Unreachable,
     /// This node is the first member, or all others have left.
     None,
@@ -130,14 +133,15 @@ impl Node {
 
     pub(super) fn continue_handoff(&mut self) {
         let Some(until) = self.handoff_deadline() else { return };
-        if self.cx.now < until && self.must_find_cluster() {
-            // No input shows that a silent seed has had its time.
+        let has_unconfirmed = self.channels.count_unconfirmed() > 0;
+        let spreads_tags = !has_unconfirmed && self.recent_tags.need_gossip(&self.cx);
+        if self.cx.now < until && (spreads_tags || self.must_find_cluster()) {
+            // No input shows that gossip or a silent seed has had its time.
             let review_at = self.cx.now + self.cx.config.gossip_interval / 4;
             return self.cx.timers.set(Timer::Leave, review_at.min(until));
         }
-        let has_unconfirmed = self.channels.count_unconfirmed() > 0;
         let (handoff, verdict) = self.handoff.next(self.cx.now, until, has_unconfirmed, self.receivers());
-        self.handoff = handoff;
+        self.handoff = if spreads_tags { Handoff::Ended(End::TagsCutShort) } else { handoff };
         match verdict {
             Verdict::Wait { review_at } => self.cx.timers.set(Timer::Leave, review_at),
             Verdict::Send { review_at } => {
@@ -162,10 +166,10 @@ impl Node {
         }
         match self.contact() {
             Contact::InContact => Receivers::Live,
-            Contact::Joining | Contact::CutOff => Receivers::Unreachable,
+            Contact::Joining | Contact::CutOff | Contact::PresumedFirst => Receivers::Unreachable,
             // A member that has failed is restarted, and this node would take the only copy away.
-            Contact::Last | Contact::PresumedFirst if self.has_lost_peers() => Receivers::Unreachable,
-            Contact::First | Contact::PresumedFirst | Contact::Last => Receivers::None,
+            Contact::Last if self.has_lost_peers() => Receivers::Unreachable,
+            Contact::First | Contact::Last => Receivers::None,
         }
     }
 
@@ -176,6 +180,9 @@ impl Node {
 
     /// Returns a line that says which writes may be lost, if the node has left without a confirmation.
     pub(super) fn handoff_warning(&self) -> Option<String> {
+        if self.handoff == Handoff::Ended(End::TagsCutShort) {
+            return Some("left before its last tags had spread: allow more time".into());
+        }
         let count = self.channels.count_unconfirmed();
         if matches!(self.handoff, Handoff::Idle | Handoff::Ended(End::Arrived | End::Alone)) || count == 0 {
             return None;

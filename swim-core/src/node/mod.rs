@@ -12,7 +12,7 @@ use swim_codec::{Addr, AddrRef, ClusterId, Coordinate, KeyMismatches, MemberId};
 
 use crate::channels::Channels;
 use crate::config::Config;
-use crate::context::Context;
+use crate::context::{Context, Lifecycle};
 use crate::detector::Detector;
 use crate::detector::watch::Watches;
 use crate::event::{Event, Fact};
@@ -25,10 +25,11 @@ use crate::members::zones::Zones;
 use crate::node::commands::{Journal, JournalInput};
 use crate::node::handoff::Handoff;
 use crate::node::links::AcceptedLink;
+use crate::node::recent_tags::RecentTags;
 use crate::refutation::Refutation;
 use crate::replay::ReplayProtection;
 use crate::stats::{Load, Stats};
-use crate::sync::Sync;
+use crate::sync::{LONG_SLEEP, Sync};
 use crate::timers::Timer;
 use crate::transport::Outgoing;
 use crate::verify::Verify;
@@ -56,6 +57,7 @@ mod loss;
 pub(crate) mod metrics;
 mod per_member;
 mod receive;
+mod recent_tags;
 mod streams;
 
 /// Deadlines after this time never expire.
@@ -90,6 +92,7 @@ pub struct Node {
     inbound: inbound::Inbound,
     channels: Channels,
     handoff: Handoff,
+    recent_tags: RecentTags,
     /// Members that have confirmed that this node leaves.
     leave_confirmed_by: BTreeSet<MemberId>,
     introductions: IntroductionLimit,
@@ -250,6 +253,16 @@ impl Node {
         for slot in self.verify.extend_open() {
             self.cx.postpone(Timer::Conflict(slot), stall);
         }
+        if self.cx.lifecycle != Lifecycle::Running || self.cx.table.others().is_empty() {
+            return;
+        }
+        let is_outdated = self.detector.forget_outdated_members(&mut self.cx, stall);
+        if is_outdated {
+            self.cx.timers.set(Timer::LostAddresses, self.cx.now);
+        }
+        if is_outdated || stall >= LONG_SLEEP {
+            self.sync.on_long_sleep(&mut self.cx);
+        }
     }
 
     fn on_timer(&mut self, deadline: Instant, timer: Timer) {
@@ -257,6 +270,7 @@ impl Node {
             Timer::Probe => {
                 self.detector.on_probe_interval(&mut self.cx, deadline);
                 self.update_loss_report();
+                self.sync.look_for_seeds(&mut self.cx);
                 if self.watches.is_enabled {
                     self.detector.sweep_after_exits(&self.cx);
                     self.detector.check_after_exits(&mut self.cx);
@@ -267,6 +281,8 @@ impl Node {
             Timer::ProbeTimeout => self.detector.on_probe_timeout(&mut self.cx),
             Timer::Gossip => {
                 self.detector.check_after_exits(&mut self.cx);
+                // Each departure causes a round.
+                self.sync.look_for_seeds(&mut self.cx);
                 self.on_gossip_round();
             }
             Timer::EarlyGossip => self.on_early_round(),
@@ -274,6 +290,7 @@ impl Node {
             Timer::Seed => self.sync.on_seed_timeout(&mut self.cx),
             // The search takes a step after each timer.
             Timer::Search => {}
+            Timer::AbsentSeed => self.sync.look_for_seeds(&mut self.cx),
             Timer::Leave => self.on_leave_timeout(),
             Timer::Handoff => self.on_handoff_timeout(),
             Timer::Heal => {

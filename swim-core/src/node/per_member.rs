@@ -62,6 +62,7 @@ impl Node {
             // Nothing about a member.
             refutation: _,
             handoff: _,
+            recent_tags: _,
             subject_pings: _,
             has_links: _,
             bad_tags: _,

@@ -76,7 +76,11 @@ impl Node {
         if self.has_links {
             self.keep_payloads(&frame);
         }
+        let has_joined_here = self.sync.awaits_table().then(|| self.cx.is_live(sender));
         self.on_messages(from, &frame, len);
+        if let Some(has_joined_here) = has_joined_here.filter(|_| self.sync.awaits_table()) {
+            self.sync.on_found(&mut self.cx, sender, Some(from), has_joined_here);
+        }
     }
 
     /// Handles the messages of a valid frame from a datagram of `len` bytes.

@@ -180,6 +180,9 @@ impl Node {
     /// Handles the end of the peer's direction.
     fn on_finished(&mut self, slot: u8, mut exchange: Exchange) {
         let is_complete = exchange.decoder.buffered() == 0;
+        // A member that probes or joins this node tells nothing about an earlier cluster. One that repairs its table does.
+        let has_joined_here =
+            !matches!(exchange.phase, Phase::AwaitingRequest(Request::Records { sums: Some(_), .. }));
         let response = match exchange.phase {
             Phase::AwaitingResponse { purpose, responder: Some(member), checksum, referrals }
                 if is_complete =>
@@ -195,12 +198,11 @@ impl Node {
                         self.sync.on_table_received(&mut self.cx, Some(seed), referrals);
                     }
                     Purpose::Leave { .. } => self.on_leave_stream_closed(Some(member)),
-                    Purpose::Repair { .. } | Purpose::Restore | Purpose::Pull => {
-                        self.sync.on_repaired(&mut self.cx, member, referrals);
-                    }
-                    Purpose::Channels { writes } => {
+                    Purpose::Repair { .. } | Purpose::Pull => self.sync.on_repaired(&mut self.cx, member),
+                    Purpose::Restore => self.sync.on_restored(&mut self.cx, member, referrals),
+                    Purpose::Channels { writes, since } => {
                         let sender = self.standing_of(member);
-                        self.channels.on_stream_response(&mut self.cx, sender, writes);
+                        self.channels.on_stream_response(&mut self.cx, sender, writes, since);
                     }
                     // A leaving node accepts the leave of another one at once.
                     Purpose::HandOn { .. } if self.cx.is_live(member) => self.channels.end_custody(),
@@ -235,8 +237,12 @@ impl Node {
             _ => return self.abort_exchange(slot, exchange, JoinFailure::Refused),
         };
         exchange.phase = Phase::Responding(response);
+        let peer = exchange.handshake.peer();
         self.cx.exchanges.put_back(slot, exchange);
         self.write_next(slot);
+        if let Some(peer) = peer.filter(|_| self.sync.awaits_table()) {
+            self.sync.on_found(&mut self.cx, peer, None, has_joined_here);
+        }
     }
 
     pub(crate) fn on_stream_timeout(&mut self, slot: u8) {

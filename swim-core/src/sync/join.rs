@@ -56,8 +56,7 @@ pub(super) struct Seed {
     checks: u32,
     /// Set if the seed was tried in this round.
     is_tried: bool,
-    /// Set once it has acked a ping.
-    has_acked: bool,
+
     /// Result of the last attempt since the seed was last passed to [`Node::join`](crate::Node::join).
     pub(super) result: Option<Result<(), JoinFailure>>,
 }
@@ -81,14 +80,7 @@ impl Join {
         for addr in addrs.rev().take(SEEDS_MAX) {
             let known =
                 self.seeds.iter().position(|seed| seed.addr == addr).map(|place| self.seeds.remove(place));
-            let seed = known.unwrap_or(Seed {
-                addr,
-                member: None,
-                checks: 0,
-                is_tried: false,
-                has_acked: false,
-                result: None,
-            });
+            let seed = known.unwrap_or(Seed { addr, member: None, checks: 0, is_tried: false, result: None });
             self.seeds.insert(0, Seed { result: None, ..seed });
         }
         self.seeds.truncate(SEEDS_MAX);
@@ -111,10 +103,6 @@ impl Join {
     /// Returns whether this is a seed whose last attempt has failed.
     pub(super) fn has_failed(&self, addr: &Addr) -> bool {
         self.seeds.iter().any(|seed| seed.addr == *addr && matches!(seed.result, Some(Err(_))))
-    }
-
-    pub(super) fn has_acked(&self, addr: &Addr) -> bool {
-        self.seeds.iter().any(|seed| seed.addr == *addr && seed.has_acked)
     }
 
     /// Returns the next seed to try in this round.
@@ -157,7 +145,8 @@ impl Sync {
         let (own, others): (Vec<_>, Vec<_>) =
             seeds.iter().cloned().map(Addr::canonical).partition(|seed| *seed == local);
         if !own.is_empty() {
-            self.describe_seeds(cx, cx.now, SeedList::WithSelf);
+            let is_only = others.is_empty() && self.join.seeds.is_empty() && !self.first_join.is_resolving;
+            self.describe_seeds(cx, cx.now, if is_only { SeedList::OnlySelf } else { SeedList::WithSelf });
         }
         if !others.is_empty() {
             self.describe_seeds(cx, cx.now, SeedList::Pending);
@@ -262,11 +251,8 @@ impl Sync {
 
     /// Handles the ack of a seed, which may not be reachable over streams.
     pub(super) fn join_by_datagram(&mut self, cx: &mut Context, seed: Recipient) {
-        if !self.needs_seeds(cx) || cx.is_leaving() {
+        if !self.needs_seeds(cx) && !self.awaits_table() || cx.is_leaving() {
             return;
-        }
-        if let Some(known) = self.join.seed_mut(&seed.addr) {
-            known.has_acked = true;
         }
         if cx.is_live(seed.id) {
             // The members have found this node already.

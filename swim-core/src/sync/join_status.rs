@@ -1,5 +1,8 @@
 //! Whether a node has joined: tells the first member of a cluster from one whose seeds do not respond.
 //!
+//! A node has joined once it has the table of a member that knows the cluster. A seed, or a node without seeds, may be the first
+//! member instead, but it listens first: if it has only restarted, the cluster [finds](super::finder) it within that time.
+//!
 //! The status is derived from what the node knows. It has no timer.
 
 use core::fmt;
@@ -14,9 +17,12 @@ use crate::sync::Sync;
 use crate::transport::exchange::{Phase, Purpose};
 
 /// Time in which a seed must respond. It leaves a second to a call with the default timeout that waits for the join.
-const JOIN_TIME: Duration = Duration::from_secs(4);
+pub(super) const JOIN_TIME: Duration = Duration::from_secs(4);
 /// Time before its end at which the seeds are tried once more.
 const LAST_ATTEMPT: Duration = Duration::from_millis(400);
+/// Gossip intervals for which a node listens for its cluster. Members ping an absent seed at least once in each.
+const LISTENING_INTERVALS: u32 = 4;
+const LISTENING_MAX: Duration = Duration::from_secs(1);
 
 /// Progress of a node's first join.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -24,7 +30,7 @@ const LAST_ATTEMPT: Duration = Duration::from_millis(400);
 pub enum JoinStatus {
     /// The node is the first member of its cluster: it has no seeds, or it is a seed itself and no other one responds.
     First,
-    /// The node waits for a seed.
+    /// The node waits for a seed, or listens for a cluster that may be running.
     Joining {
         /// Time at which the wait ends; `None` if that has passed, and a seed is responding.
         until: Option<Instant>,
@@ -44,7 +50,8 @@ pub enum SeedList {
     Pending,
     /// The node is one of several seeds.
     WithSelf,
-    /// The node is its only seed.
+    /// The node is its only seed, or has none and listens at an address that others may have as theirs. It becomes the first member
+    /// unless a running cluster finds it within four gossip intervals, or a second if that is less.
     OnlySelf,
 }
 
@@ -70,7 +77,10 @@ pub(super) struct FirstJoin {
 enum Wait {
     #[default]
     NoSeeds,
-    Until(Instant),
+    Between {
+        since: Instant,
+        until: Instant,
+    },
     Joined,
 }
 
@@ -83,7 +93,7 @@ impl FirstJoin {
     #[inline]
     pub(super) fn end_of_wait(&self) -> Option<Instant> {
         match self.wait {
-            Wait::Until(until) => Some(until),
+            Wait::Between { until, .. } => Some(until),
             Wait::NoSeeds | Wait::Joined => None,
         }
     }
@@ -95,13 +105,26 @@ impl FirstJoin {
 
     /// Returns whether the wait has begun less than this time ago.
     pub(super) fn is_younger_than(&self, cx: &Context, age: Duration) -> bool {
-        self.deadline(cx).is_some_and(|until| cx.now + JOIN_TIME < until + age)
+        matches!(self.wait, Wait::Between { since, until } if cx.now < until.min(since + age))
+    }
+
+    /// Returns whether a running cluster may still find this node, so that it neither founds one nor tells others that it knows all.
+    pub(super) fn is_listening(&self, cx: &Context) -> bool {
+        self.is_younger_than(cx, listening_time(cx))
+    }
+
+    pub(super) fn may_be_first(&self) -> bool {
+        self.is_seed || !self.has_seeds
+    }
+
+    /// Starts the time for a join, whatever the node has known before.
+    pub(super) fn start_wait(&mut self, now: Instant) {
+        self.wait = Wait::Between { since: now, until: now + JOIN_TIME };
     }
 
     /// Returns the time until the last attempt before the wait ends, unless that has passed.
     pub(super) fn time_to_last_attempt(&self, cx: &Context) -> Option<Duration> {
-        let Wait::Until(until) = self.wait else { return None };
-        until.since(cx.now).checked_sub(LAST_ATTEMPT).filter(|time| !time.is_zero())
+        self.end_of_wait()?.since(cx.now).checked_sub(LAST_ATTEMPT).filter(|time| !time.is_zero())
     }
 }
 
@@ -112,29 +135,34 @@ impl Sync {
             Wait::Joined => return JoinStatus::Joined,
             Wait::NoSeeds if knows_others() => return JoinStatus::Joined,
             Wait::NoSeeds => return JoinStatus::First,
-            Wait::Until(until) => until,
+            Wait::Between { until, .. } => until,
         };
         let is_late = until <= cx.now;
-        if self.search.is_some() {
-            JoinStatus::Joining { until: Some(until) }
-        } else if is_seed_responding(cx) {
+        if self.search.is_some() || is_seed_responding(cx) {
             // The table of a large cluster takes a while on a slow link.
-            JoinStatus::Joining { until: if is_late { None } else { Some(until) } }
-        } else if knows_others() && (is_late || self.have_seeds_failed() && !self.awaits_acked_seed(cx)) {
-            // Members have found this node. Before its seeds have failed, it may know only a few of them.
-            JoinStatus::Joined
-        } else if !is_late {
-            JoinStatus::Joining { until: Some(until) }
-        } else if self.first_join.is_seed || !self.first_join.has_seeds {
-            JoinStatus::First
-        } else {
-            JoinStatus::Failed(self.join_error())
+            return JoinStatus::Joining { until: (!is_late).then_some(until) };
+        }
+        let founds = self.first_join.may_be_first()
+            && if is_late {
+                !self.finder.is_live(cx)
+            } else {
+                // Members that have joined this node need not wait for the rest of its time.
+                knows_others()
+                    && self.have_seeds_failed()
+                    && !self.first_join.is_listening(cx)
+                    && self.finder.addr().is_none()
+            };
+        match founds {
+            true if knows_others() => JoinStatus::Joined,
+            true => JoinStatus::First,
+            false if is_late => JoinStatus::Failed(self.join_error()),
+            false => JoinStatus::Joining { until: Some(until) },
         }
     }
 
     /// Returns whether the program has named other seeds, and none of them has responded.
     pub(crate) fn has_unanswered_seeds(&self) -> bool {
-        self.first_join.has_seeds && matches!(self.first_join.wait, Wait::Until(_))
+        self.first_join.has_seeds && self.first_join.end_of_wait().is_some()
     }
 
     /// Returns whether the driver has announced seeds, and has not found their addresses yet.
@@ -150,7 +178,8 @@ impl Sync {
     /// Names a seed, preferably one whose attempt has ended with a reason.
     pub(crate) fn join_error(&self) -> JoinError {
         let failed = self.seeds().find_map(|(addr, result)| Some((addr.clone(), Some(result?.err()?))));
-        JoinError { seed: failed.or_else(|| self.seeds().next().map(|(addr, _)| (addr.clone(), None))) }
+        let silent = self.seeds().next().map(|(addr, _)| addr).or(self.finder.addr());
+        JoinError { seed: failed.or_else(|| Some((silent?.clone(), None))) }
     }
 
     pub(crate) fn describe_seeds(&mut self, cx: &Context, now: Instant, seeds: SeedList) {
@@ -165,33 +194,43 @@ impl Sync {
             SeedList::OnlySelf => {
                 self.first_join.is_seed = true;
                 self.first_join.is_resolving = false;
-                // The members of a snapshot may still respond.
+                // The members of a snapshot may still respond, and so may one that has found this node.
                 let has_snapshot = cx.lost_addresses.addrs().next().is_some();
-                if matches!(self.first_join.wait, Wait::Until(_)) && !has_snapshot && self.search.is_none() {
-                    self.first_join.wait = Wait::NoSeeds;
-                }
+                let since = match self.first_join.wait {
+                    _ if has_snapshot || self.search.is_some() || self.finder.addr().is_some() => return,
+                    Wait::Joined => return,
+                    Wait::NoSeeds if !cx.table.others().is_empty() => return,
+                    Wait::NoSeeds => now,
+                    Wait::Between { since, .. } => since,
+                };
+                self.first_join.has_seeds = false;
+                self.first_join.wait = Wait::Between { since, until: since + listening_time(cx) };
             }
         }
     }
 
     /// Starts the time in which a member must respond, unless this node has joined.
     pub(crate) fn wait_for_join(&mut self, cx: &Context, now: Instant) {
-        self.first_join.wait = match self.join_status(cx) {
-            JoinStatus::Joined => Wait::Joined,
+        match (self.join_status(cx), &mut self.first_join.wait) {
+            (JoinStatus::Joined, wait) => *wait = Wait::Joined,
             // Further seeds do not prolong the wait.
-            JoinStatus::Joining { .. } => self.first_join.wait,
-            JoinStatus::First | JoinStatus::Failed(_) => Wait::Until(now + JOIN_TIME),
-        };
+            (JoinStatus::Joining { .. }, Wait::Between { since, until }) => *until = *since + JOIN_TIME,
+            _ => self.first_join.start_wait(now),
+        }
     }
 }
 
+fn listening_time(cx: &Context) -> Duration {
+    cx.config.gossip_interval.saturating_mul(LISTENING_INTERVALS).min(LISTENING_MAX)
+}
+
 /// Returns whether a seed has sent its challenge, and the exchange of the tables is under way.
-fn is_seed_responding(cx: &Context) -> bool {
+pub(super) fn is_seed_responding(cx: &Context) -> bool {
     cx.exchanges.iter().any(|exchange| {
         matches!(
             exchange.phase,
-            Phase::Requesting { purpose: Purpose::Join { .. }, .. }
-                | Phase::AwaitingResponse { purpose: Purpose::Join { .. }, .. }
+            Phase::Requesting { purpose: Purpose::Join { .. } | Purpose::Restore, .. }
+                | Phase::AwaitingResponse { purpose: Purpose::Join { .. } | Purpose::Restore, .. }
         )
     })
 }

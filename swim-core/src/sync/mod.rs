@@ -24,6 +24,7 @@ use crate::limits::RateLimit;
 use crate::machine::Instant;
 use crate::members::MemberIndex;
 use crate::stats::DropReason;
+use crate::sync::finder::Finder;
 use crate::sync::join::Join;
 use crate::sync::join_status::FirstJoin;
 use crate::sync::reconnect::Reconnects;
@@ -31,16 +32,19 @@ use crate::sync::search::Search;
 use crate::transport::exchange::{Purpose, Referrals};
 use crate::transport::{Outgoing, Recipient, Transfer, buckets_that_fit, fit_datagrams};
 
+mod finder;
 mod join;
 pub(crate) mod join_status;
 mod reconnect;
 mod search;
 
+pub(crate) use self::finder::LONG_SLEEP;
 pub(crate) use self::join::seed_timeout;
 
 pub(crate) struct Sync {
     join: Join,
     first_join: FirstJoin,
+    finder: Finder,
     search: Option<Search>,
     comparison: Comparison,
     reconnects: Reconnects,
@@ -51,6 +55,7 @@ impl Sync {
         Self {
             join: Join::default(),
             first_join: FirstJoin::default(),
+            finder: Finder::default(),
             search: None,
             comparison: Comparison::new(),
             reconnects: Reconnects::default(),
@@ -319,7 +324,8 @@ impl Sync {
         if self.comparison.awaited.take_if(|awaited| *awaited == peer.id).is_none() {
             return cx.stats.drop(DropReason::UnexpectedAnswer);
         }
-        if self.join.is_requested && self.join.seeds.iter().any(|seed| seed.addr == peer.addr) {
+        let is_seed = self.join.is_requested && self.join.seeds.iter().any(|seed| seed.addr == peer.addr);
+        if is_seed || self.finder.addr() == Some(&peer.addr) && self.finder.lacks_streams() {
             self.on_seed_responded_by_datagram(cx, peer.addr.clone(), peer.id);
         }
         let differing = cx.table.buckets().differing(want.sums());
@@ -331,10 +337,17 @@ impl Sync {
         }
     }
 
-    /// Handles the response of a member to a repair.
-    pub(crate) fn on_repaired(&mut self, cx: &mut Context, member: MemberId, referrals: Referrals) {
+    /// Handles the response of a member to a repair. It has no state channels, so it completes no join.
+    pub(crate) fn on_repaired(&mut self, cx: &mut Context, member: MemberId) {
         self.comparison.has_stream_failed = false;
-        // A node that was restored from a snapshot learns the members in this way.
+        if self.awaits_table() {
+            self.on_found(cx, member, None, false);
+        }
+    }
+
+    /// Handles the response of a member of the snapshot.
+    pub(crate) fn on_restored(&mut self, cx: &mut Context, member: MemberId, referrals: Referrals) {
+        self.comparison.has_stream_failed = false;
         let from = cx.table.find_id(member).and_then(|index| cx.recipient(index)).map(|from| from.addr);
         self.on_table_received(cx, from, referrals);
     }

@@ -18,6 +18,8 @@ use crate::transport::{Outgoing, Piggyback, PingPurpose, Recipient};
 
 /// Number of turns of all live nodes together in one heal interval.
 const TURNS: u32 = 8;
+/// Number of pings of all live nodes together to absent seeds, in one gossip interval.
+const SEED_PINGS: u32 = 3;
 /// Maximum number of pending pings. Beyond it, the oldest are forgotten.
 const PENDING_MAX: usize = 64;
 /// Maximum number of departed members searched for one to ping.
@@ -37,12 +39,15 @@ pub(super) struct Reconnects {
     has_dialed: bool,
     /// Whether the last ping went to a member that failed recently.
     was_last_recent: bool,
+    /// Number of pings to absent seeds, which take turns.
+    seed_turns: usize,
 }
 
 enum Target {
     Member(MemberId),
     Addr(Addr),
     Seed(Addr),
+    AbsentSeed(Addr),
 }
 
 impl Reconnects {
@@ -133,6 +138,30 @@ impl Sync {
         self.ping_addresses(cx, addr);
     }
 
+    /// Pings a seed, and keeps doing so, while none is a live member. A seed that restarts may know no other member, and would
+    /// found a cluster of its own. It joins through the sender of the ping instead.
+    pub(crate) fn look_for_seeds(&mut self, cx: &mut Context) {
+        let seeds = &self.join.seeds;
+        if seeds.is_empty()
+            || cx.timers.is_set(Timer::AbsentSeed)
+            || self.first_join.may_be_first()
+            || self.awaits_table()
+            || cx.is_leaving()
+            || seeds.iter().any(|seed| seed.is_connected(cx))
+        {
+            return;
+        }
+        self.reconnects.seed_turns = self.reconnects.seed_turns.wrapping_add(1);
+        let seed = seeds[self.reconnects.seed_turns % seeds.len()].addr.clone();
+        let share = (u32::try_from(cx.table.live()).unwrap_or(u32::MAX) / SEED_PINGS).max(1);
+        cx.timers.set(Timer::AbsentSeed, cx.now + cx.config.gossip_interval);
+        if cx.rng.below(share as usize) == 0 {
+            let nonce = PingPurpose::Reconnect.nonce(&mut cx.rng);
+            self.reconnects.add(nonce, Target::AbsentSeed(seed.clone()));
+            cx.send(Outgoing::PingAddr { to: Recipient::unknown(seed), nonce });
+        }
+    }
+
     /// Pings a member. When it responds, the two compare tables.
     pub(crate) fn reconnect_to(&mut self, cx: &mut Context, to: MemberIndex) {
         let Some(id) = cx.table.row(to).map(|row| row.id) else { return };
@@ -197,6 +226,8 @@ impl Sync {
                 }
             }
             Target::Seed(addr) => self.join_by_datagram(cx, Recipient { addr, id: sender }),
+            Target::AbsentSeed(addr) if cx.is_live(sender) => self.join.record_member(cx, &addr, sender),
+            Target::AbsentSeed(_) => {}
         }
         true
     }

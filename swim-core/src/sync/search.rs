@@ -19,7 +19,8 @@
 //!   is powered off would take the whole time for a join. So does one that sends nothing within two, such as a stopped process.
 //! * Once a member has responded, a node waits for its own lookups only in its first two probe timeouts. Seeds that have found each
 //!   other would otherwise all wait for a name server that does not respond.
-//! * A search tries [`ADDRESSES_MAX`] addresses besides the attempts that were open at its start, and ends with the time for a join.
+//! * A search tries [`ADDRESSES_MAX`] addresses besides the attempts that were open at its start. It asks a member again only within
+//!   the time for a join, after which a correct member has stopped looking.
 //! * A member that is reached only by datagrams sends no referrals.
 //!
 //! Known limit: a join can take its whole time if the seeds that a member finds by name have joined it first, and another name
@@ -35,14 +36,16 @@ use crate::context::{Context, Lifecycle};
 use crate::event::Fact;
 use crate::machine::Instant;
 use crate::sync::Sync;
+use crate::sync::finder::Finder;
 use crate::sync::join::seed_timeout;
+use crate::sync::join_status::{JOIN_TIME, JoinStatus};
 use crate::timers::Timer;
 use crate::transport::exchange::{Attempt, Phase, Purpose, REFERRALS_MAX, Referrals};
 
 /// Maximum number of attempts of a search. If all members are seeds and start together, each would otherwise exchange tables
 /// with all others.
 const ADDRESSES_MAX: usize = REFERRALS_MAX;
-/// A member that resolves its seeds is tried again after the gossip interval divided by this, which is 50 ms in a data centre. Later
+/// A member that resolves its seeds or listens is tried again after the gossip interval divided by this, which is 50 ms in a data centre. Later
 /// it is the age of the search divided by this, so that a slow lookup costs few attempts.
 const RETRY_DIVISOR: u32 = 4;
 
@@ -69,10 +72,11 @@ impl Search {
         }
     }
 
-    /// Queues a member that resolves its seeds. The pause limits these attempts.
+    /// Queues a member that resolves its seeds or listens. The pause limits these attempts.
     fn retry(&mut self, cx: &Context, addr: Addr) {
         self.resumes_at = self.next_retry(cx);
-        if !self.queued.contains(&addr) && self.queued.len() < ADDRESSES_MAX {
+        let has_time = cx.now < self.since + JOIN_TIME;
+        if has_time && !self.queued.contains(&addr) && self.queued.len() < ADDRESSES_MAX {
             self.queued.push(addr);
         }
     }
@@ -84,15 +88,15 @@ impl Search {
 
 /// The searching node.
 impl Sync {
-    /// Handles the complete response of a member, whose address may be unknown. It completes the join, unless it has referrals and there is
-    /// time left to follow them.
+    /// Handles the complete response of a member, whose address may be unknown. It completes the join, unless it has referrals.
     pub(crate) fn on_table_received(&mut self, cx: &mut Context, from: Option<Addr>, referrals: Referrals) {
-        if referrals.is_empty() || self.first_join.deadline(cx).is_none() {
+        if referrals.is_empty() || !self.awaits_table() {
             return self.complete_join(cx);
         }
         if cx.is_leaving() {
             return;
         }
+        self.finder = Finder::default();
         let mut search = self.search.take().unwrap_or_else(|| self.new_search(cx, from.as_ref()));
         if let Some(from) = from.filter(|_| referrals.asks_for_retry) {
             search.retry(cx, from);
@@ -111,10 +115,16 @@ impl Sync {
     /// awaits that one.
     pub(super) fn on_table_received_by_datagram(&mut self, cx: &mut Context, seed: &Addr) {
         let has_stream = awaited_attempts(cx).any(|(addr, _)| addr == seed);
-        if !has_stream || self.first_join.deadline(cx).is_none() {
+        if !has_stream || !self.awaits_table() {
             self.complete_join(cx);
         } else if self.search.is_none() {
             self.search = Some(self.new_search(cx, Some(seed)));
+        }
+    }
+
+    pub(super) fn add_to_search(&mut self, addr: Addr) {
+        if let Some(search) = &mut self.search {
+            search.add(addr);
         }
     }
 
@@ -143,33 +153,35 @@ impl Sync {
     /// Takes the next step of the search, if there is one. Called after each input, and by its timer.
     #[inline]
     pub(crate) fn continue_search(&mut self, cx: &mut Context) {
-        if let Some(deadline) = self.first_join.end_of_wait() {
-            self.review_search(cx, deadline);
+        if self.awaits_table() {
+            self.review_search(cx);
         }
     }
 
     #[cold]
-    fn review_search(&mut self, cx: &mut Context, deadline: Instant) {
+    fn review_search(&mut self, cx: &mut Context) {
         if cx.lifecycle != Lifecycle::Running {
             return;
         }
-        // A node whose seeds have failed counts as joined once a member finds it. That may be a saved peer which restarts, too.
-        let is_found = self.have_seeds_failed() && !cx.table.others().is_empty();
-        if self.search.is_none() && is_found && self.awaits_saved_peers(cx) {
+        if self.search.is_none() {
+            if self.join_status(cx) != JoinStatus::Joined {
+                return;
+            }
+            // This node founds a cluster with those that have joined it, unless a saved peer knows another one.
             let mut search = self.new_search(cx, None);
-            for addr in cx.lost_addresses.addrs() {
+            for addr in cx.lost_addresses.addrs().take_while(|_| self.awaits_saved_peers(cx)) {
                 search.add(addr.clone());
+            }
+            if search.queued.is_empty() {
+                return self.complete_join(cx);
             }
             self.search = Some(search);
         }
-        let awaits_lookups = self.awaits_lookups(cx);
+        let awaits_news = self.awaits_lookups(cx) || self.first_join.is_listening(cx);
         let Some(search) = &mut self.search else { return };
-        if deadline <= cx.now {
-            return self.complete_join(cx);
-        }
         // That response usually completes the join.
-        if is_repairing(cx) {
-            return cx.timers.set(Timer::Search, deadline);
+        if is_restoring(cx) {
+            return cx.timers.clear(Timer::Search);
         }
         if awaited_attempts(cx).next().is_none() && search.resumes_at <= cx.now {
             for addr in mem::take(&mut search.queued) {
@@ -177,24 +189,22 @@ impl Sync {
                 let _stream = cx.dial(Purpose::Join { seed: addr.clone(), attempt }, addr);
             }
         }
-        let next = match awaited_attempts(cx).map(|(_, until)| until.unwrap_or(deadline)).max() {
-            Some(until) => until,
+        let next = match awaited_attempts(cx).map(|(_, until)| until).reduce(|a, b| Some(a?.max(b?))) {
+            // A member is sending its table.
+            Some(None) => return cx.timers.clear(Timer::Search),
+            Some(Some(until)) => until,
             None if !search.queued.is_empty() => search.resumes_at,
-            // No input shows that the lookups have had their time.
-            None if awaits_lookups => search.next_retry(cx),
+            // No input shows that the lookups and the listening have had their time.
+            None if awaits_news => search.next_retry(cx),
             None => return self.complete_join(cx),
         };
-        cx.timers.set(Timer::Search, next.min(deadline));
-    }
-
-    /// Returns whether a seed has acked a ping, and may soon send its table. The gossip on that ack names only a few members.
-    pub(super) fn awaits_acked_seed(&self, cx: &Context) -> bool {
-        awaited_attempts(cx).any(|(addr, _)| self.join.has_acked(addr))
+        cx.timers.set(Timer::Search, next);
     }
 
     /// Records that the node knows its cluster, as far as anyone can tell, which ends a search.
     fn complete_join(&mut self, cx: &mut Context) {
         self.first_join.on_joined();
+        self.finder = Finder::default();
         if let Some(Search { seed: Some(seed), .. }) = self.take_search(cx) {
             cx.events.push(Fact::HasJoined { seed });
         }
@@ -210,10 +220,10 @@ impl Sync {
 
 /// The responding node.
 impl Sync {
-    /// Returns where the cluster may be that this node has not found yet. It is empty once the node has joined, or all its first
-    /// attempts have failed.
+    /// Returns where the cluster may be that this node has not found yet. It is empty once the node has joined, or has listened
+    /// and all its first attempts have failed.
     pub(crate) fn referrals(&self, cx: &Context) -> Referrals {
-        if self.first_join.deadline(cx).is_none() {
+        if !self.awaits_table() {
             return Referrals::default();
         }
         // A seed that has failed once is down, whatever its next attempt brings.
@@ -225,12 +235,15 @@ impl Sync {
             let room = REFERRALS_MAX - addrs.len();
             addrs.extend(self.join.untried_seeds().chain(saved).take(room).cloned());
         }
-        Referrals { addrs, asks_for_retry: self.awaits_lookups(cx) }
+        let awaits_finder = self.finder.addr().is_some() && self.first_join.deadline(cx).is_some();
+        let asks_for_retry = self.awaits_lookups(cx) || self.first_join.is_listening(cx) || awaits_finder;
+        Referrals { addrs, asks_for_retry }
     }
 
     /// Returns whether the driver may still find a seed that is worth the wait.
     fn awaits_lookups(&self, cx: &Context) -> bool {
         self.is_resolving_seeds()
+            && self.first_join.deadline(cx).is_some()
             && (self.search.is_none() || self.first_join.is_younger_than(cx, seed_timeout(cx)))
     }
 
@@ -243,13 +256,13 @@ impl Sync {
     fn awaits_saved_peers(&self, cx: &Context) -> bool {
         cx.lost_addresses.addrs().next().is_some()
             && self.first_join.deadline(cx).is_some()
-            && (self.first_join.is_younger_than(cx, cx.config.probe_timeout) || is_repairing(cx))
+            && (self.first_join.is_younger_than(cx, cx.config.probe_timeout) || is_restoring(cx))
     }
 }
 
-/// Returns whether a stream is open to a member that has responded to a datagram, and will send its table.
-fn is_repairing(cx: &Context) -> bool {
-    cx.exchanges.purposes().any(|purpose| matches!(purpose, Purpose::Restore | Purpose::Repair { .. }))
+/// Returns whether a stream is open to a saved peer that has responded to a datagram, and will send its table.
+pub(super) fn is_restoring(cx: &Context) -> bool {
+    cx.exchanges.purposes().any(|purpose| matches!(purpose, Purpose::Restore))
 }
 
 /// Returns the addresses of the attempts to join that may still succeed soon. One without a response so far has the time at which

@@ -139,7 +139,7 @@ impl Phase {
 #[derive(Default)]
 pub(crate) struct Referrals {
     pub(crate) addrs: Vec<Addr>,
-    /// Set while the member resolves the names of its seeds.
+    /// Set while the member resolves the names of its seeds, listens for its cluster, or waits for one that has found it.
     pub(crate) asks_for_retry: bool,
 }
 
@@ -260,6 +260,8 @@ pub(crate) enum Purpose {
     Channels {
         /// Number of the last own write.
         writes: u64,
+        /// Time of the dial. The stream has all unconfirmed writes until then.
+        since: Instant,
     },
     /// Sends the recent writes to state channels that this leaving node holds. The response shows who else has left.
     HandOn {

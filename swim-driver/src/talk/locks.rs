@@ -14,11 +14,12 @@ use swim_talk::{ClaimId, ClaimState, LockError, LockInfo, LockSettings, LockStat
 
 use super::Tasks;
 use super::voter_file::VoterFile;
-use crate::clock::{SuspendDetector, Time};
+use crate::clock::Time;
 use crate::handle::Handle;
 use crate::state::Shared;
+use crate::state_file::with_suffix;
 
-/// Interval for checking whether the host was suspended. No timer of the driver counts that time.
+/// Interval at which a member with a claim looks at its clock. That counts a suspend of the host, but no timer of the driver does.
 const SUSPEND_CHECK: Duration = Duration::from_millis(100);
 
 /// The voters of locks and the lease, which must be equal in all members, and this member's file.
@@ -31,7 +32,7 @@ pub struct LockConfig {
 }
 
 impl LockConfig {
-    /// Returns settings in which the 1, 3 or 5 members with these names vote, with a lease of 10 s and no file.
+    /// Returns settings in which the 1, 3 or 5 members with these names vote, with a lease of 10 s.
     #[must_use]
     pub fn new(voters: impl IntoIterator<Item: AsRef<str>>) -> Self {
         let voters = voters.into_iter().map(|voter| voter.as_ref().into()).collect();
@@ -45,7 +46,8 @@ impl LockConfig {
         Self { lease, ..self }
     }
 
-    /// Sets the file in which a voter keeps its counter, so that tokens rise whatever the clocks do. Never restore it from
+    /// Sets the file in which a voter keeps its counter, so that tokens rise whatever the clocks do. The default is the
+    /// path of the member's state file with `.voter` appended, if it has one. Never restore it from
     /// a backup: delete it instead. Members that do not vote, and those of `adapter_sim::Cluster`, use no file.
     #[must_use]
     pub fn file(self, file: impl Into<PathBuf>) -> Self {
@@ -91,7 +93,8 @@ impl Handle<Talk> {
         let shared = self.shared();
         let name = self.name();
         let is_real = matches!(shared.clock, Time::System(_));
-        let path = config.file.filter(|_| is_real && settings.voters().contains(&name));
+        let path = config.file.or_else(|| Some(with_suffix(shared.state_file.get()?, ".voter")));
+        let path = path.filter(|_| is_real && settings.voters().contains(&name));
         let (file, record) = path.map(|path| VoterFile::open(path, &settings, &name)).transpose()?.unzip();
         let date = shared.clock.date();
         let opened = shared.while_running(|talk, now| talk.open_locks(now, settings.clone(), record, date));
@@ -105,16 +108,7 @@ impl Handle<Talk> {
             state.machine.keep_waiting_for_locks();
         }
         if is_real {
-            let mut detector = SuspendDetector::new();
-            state.check_clock = Some(Box::new(move |talk: &mut Talk, now| {
-                if !talk.has_claims() {
-                    return None;
-                }
-                if detector.was_suspended() {
-                    talk.on_host_suspended(now);
-                }
-                Some(now + SUSPEND_CHECK)
-            }));
+            state.check_clock = Some(|talk, now| talk.has_claims().then(|| now + SUSPEND_CHECK));
         }
         drop(state);
         Ok(Locks { cluster: self.clone(), settings: Arc::new(settings) })
@@ -331,8 +325,7 @@ impl Claim {
         let Some(mut state) = self.shared.lock_unless_forked().filter(|state| !state.has_ended()) else {
             return ended;
         };
-        state.check_clock(self.shared.clock.now());
-        // After the check, so that a delay within it counts.
+
         let now = self.shared.clock.now();
         let claim = state.machine.claim_state(now, self.id);
         // The driver has a deadline for whatever this call may have caused.

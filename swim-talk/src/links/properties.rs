@@ -86,11 +86,11 @@ fn draw_messages(rng: &mut Rng, subject: &Subject, number: u32) -> (Payload, Vec
 
 /// Returns each message of a batch alone, or else the message itself.
 fn split(mut received: Received) -> Vec<Payload> {
-    let (Header::Tell { intent, .. }, Some(subject)) = (received.header, &received.subject) else {
+    let (Header::Tell { intent, heirs, .. }, Some(subject)) = (received.header, &received.subject) else {
         return alloc::vec![received.to_payload()];
     };
     let bodies = iter::once(received.body).chain(iter::from_fn(|| received.run.pop_front()));
-    bodies.map(|body| Payload::message(subject.clone(), intent, body)).collect()
+    bodies.map(|body| Payload::message(subject.clone(), intent, heirs, body)).collect()
 }
 
 fn is_same(one: &Payload, other: &Payload) -> bool {

@@ -122,9 +122,9 @@ fn a_restart_replaces_all_values_together() {
     run(&mut cluster, ms(3_000));
     let changes = changes(&mut cluster, nodes[0], watch);
     let [change] = &changes[..] else { panic!("{changes:?}") };
-    let expected = [("both", "2"), ("new", "2")].map(|(key, value)| (key.into(), Some(Bytes::from(value))));
+    let expected = [("both", Some("2")), ("new", Some("2")), ("old", None)]
+        .map(|(key, value)| (key.into(), value.map(Bytes::from)));
     assert_eq!((change.member, change.replaces, &change.changes[..]), (id(1), true, &expected[..]));
-    assert_eq!(change.removed, Some(vec!["old".into()]));
 }
 
 pub(crate) fn changes(cluster: &mut Cluster<App>, node: NodeId, watch: WatchId) -> Vec<StoreChange> {
