@@ -16,6 +16,7 @@ mod receivers;
 mod schemas;
 mod starts;
 mod stores;
+mod success;
 
 use std::time::Duration;
 

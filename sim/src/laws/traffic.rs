@@ -33,11 +33,13 @@ pub(super) struct Quiescence {
 #[derive(Default)]
 struct Initiatives {
     pings: u128,
+    /// Pings without gossip to addresses without a live member, which may be those of absent seeds.
+    seed_pings: u128,
     /// Watches that were opened again after a backoff, because faults had broken them.
     watches: u128,
 }
 
-/// S12: where nothing changes, nodes probe each other, try to reconnect to dead or left members, and challenge a peer of
+/// S12: where nothing changes, nodes probe each other, try to reconnect to dead or left members and absent seeds, and challenge a peer of
 /// which they hear for the first time. They send nothing else.
 pub(super) fn quiet_nodes_only_probe(
     Quiescence { sent, joining, indirect_until }: &mut Quiescence,
@@ -73,13 +75,17 @@ pub(super) fn quiet_nodes_only_probe(
         if opens_watch(step, sent) {
             initiatives.watches += 1;
         } else if is_ping(step, sent, messages)? {
-            initiatives.pings += 1;
+            let may_be_for_seed = messages.len() == 1 && sent.to().is_some_and(|to| !is_live(step, to));
+            *if may_be_for_seed { &mut initiatives.seed_pings } else { &mut initiatives.pings } += 1;
         }
     }
     // The backoffs of all watches may end at once. Further attempts count like reconnects.
-    let pings = initiatives.pings + initiatives.watches.saturating_sub(step.config.watched_members.into());
+    let watches = initiatives.watches.saturating_sub(step.config.watched_members.into());
     let quiet = step.time.since(since).as_nanos();
     let rounds = |interval: Duration| quiet / interval.as_nanos() + 1;
+    let pings = initiatives.pings
+        + watches
+        + initiatives.seed_pings.saturating_sub(rounds(step.config.gossip_interval));
     let live = u32::try_from(step.live).unwrap_or(HEAL_TURNS);
     let heal_turn = step.config.heal_interval * live.clamp(1, HEAL_TURNS) / HEAL_TURNS;
     let bound = rounds(step.config.probe_interval) + rounds(heal_turn) * u128::from(RECONNECTS);

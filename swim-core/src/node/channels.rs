@@ -36,7 +36,7 @@ impl Node {
     }
 
     /// Removes a state channel. That is a write like [`set_state`](Self::set_state), and counts also if this node does
-    /// not know the channel yet. The value does not return within [`tombstone`](crate::Config::tombstone).
+    /// not know the channel yet. The value does not return, even from a member that was away for long.
     ///
     /// # Errors
     ///

@@ -66,6 +66,11 @@ impl Seed {
         !self.is_tried && self.result.is_none()
     }
 
+    /// Returns whether the member that responded there is alive, at any address.
+    pub(super) fn is_live(&self, cx: &Context) -> bool {
+        self.member.as_ref().is_some_and(|(member, _)| cx.is_live(*member))
+    }
+
     /// Returns whether the member that responded there is alive, and still advertises the same address. A wrong claim
     /// about that address may have separated this node from the cluster, and then the seed leads back.
     pub(super) fn is_connected(&self, cx: &Context) -> bool {
@@ -125,10 +130,8 @@ impl Join {
 
     /// Returns a seed whose member is claimed to be elsewhere, a few times.
     pub(super) fn next_to_check(&mut self, cx: &Context) -> Option<Addr> {
-        let needs_check = |seed: &&mut Seed| {
-            let is_live = seed.member.as_ref().is_some_and(|(member, _)| cx.is_live(*member));
-            seed.checks < CHECKS_MAX && is_live && !seed.is_connected(cx)
-        };
+        let needs_check =
+            |seed: &&mut Seed| seed.checks < CHECKS_MAX && seed.is_live(cx) && !seed.is_connected(cx);
         let seed = self.seeds.iter_mut().filter(needs_check).min_by_key(|seed| seed.checks)?;
         seed.checks += 1;
         Some(seed.addr.clone())

@@ -147,7 +147,7 @@ impl Sync {
             || self.first_join.may_be_first()
             || self.awaits_table()
             || cx.is_leaving()
-            || seeds.iter().any(|seed| seed.is_connected(cx))
+            || seeds.iter().any(|seed| seed.is_live(cx))
         {
             return;
         }

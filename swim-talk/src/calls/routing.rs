@@ -162,7 +162,7 @@ impl Calls {
             Callee::One { member, .. } => candidate.name().id() == *member,
             to => to.filter().is_none_or(|filter| filter.admits(candidate)),
         };
-        let mut others = cx.node.members().skip(1).chain(cx.node.departed());
+        let mut others = cx.others().chain(cx.node.departed());
         // The first two conditions only save the search.
         let expects_restart = call.options.waits_for_restart
             && !call.has_waited_for_slot

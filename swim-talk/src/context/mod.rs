@@ -141,6 +141,11 @@ impl Context {
             || self.node.is_presumed_first()
     }
 
+    /// Returns the live members other than this one, which is not live itself once it has announced its leave.
+    pub(crate) fn others(&self) -> impl Iterator<Item = swim_core::Member<'_>> + Clone {
+        self.node.members().skip_while(|member| member.name().id() == self.id)
+    }
+
     /// Returns whether the program may still send messages. Handlers may while this member leaves.
     pub(crate) fn accepts_messages(&self) -> bool {
         matches!(self.lifecycle, Lifecycle::Running | Lifecycle::Serving)

@@ -95,20 +95,20 @@ impl Received {
     }
 }
 
-/// Sets this member's register: `run (u64) · number (u64)`, and a further byte while its store is new.
-pub(super) fn announce(cx: &mut Context, version: Version, is_new: bool) -> Result<(), RegisterError> {
-    let flag: &[u8] = if is_new { &[1] } else { &[] };
+/// Sets this member's register: `run (u64) · number (u64)`, and a further byte while its store may lack departed members' values.
+pub(super) fn announce(cx: &mut Context, version: Version, is_partial: bool) -> Result<(), RegisterError> {
+    let flag: &[u8] = if is_partial { &[1] } else { &[] };
     cx.node.set(cx.now, REGISTER, &[&version.run.to_be_bytes(), &version.number.to_be_bytes(), flag].concat())
 }
 
-/// Returns whether a member has a store that is not new, so that it has the values of departed members.
+/// Returns whether a member has a store with the values of departed members.
 pub(super) fn is_complete(member: &Member<'_>) -> bool {
     member.register(REGISTER).is_some_and(|value| value.len() == 2 * size_of::<u64>())
 }
 
 /// Returns the other live members whose stores this one can reach.
 pub(super) fn holders(cx: &Context) -> impl Iterator<Item = Member<'_>> + Clone {
-    cx.node.members().skip(1).filter(|member| member.register(REGISTER).is_some() && can_talk(member))
+    cx.others().filter(|member| member.register(REGISTER).is_some() && can_talk(member))
 }
 
 /// Returns the version in a member's register.

@@ -262,6 +262,11 @@ impl Fetcher {
         !self.has_joined
     }
 
+    /// Returns whether a new member that asks only here could miss the values of a departed one.
+    pub(super) fn may_lack_departed(&self, cx: &Context) -> bool {
+        self.is_new() || self.refused().any(|(owner, _)| !cx.is_live(owner))
+    }
+
     /// Completes a new store that has nobody to ask.
     pub(super) fn review(&mut self, cx: &Context) {
         self.has_joined =

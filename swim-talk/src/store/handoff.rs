@@ -139,7 +139,7 @@ impl Handoff {
 
     /// Returns whether another live member does not leave.
     pub(super) fn does_any_stay(&self, cx: &Context) -> bool {
-        cx.node.members().skip(1).any(|it| !is_leaving(&it) && !self.leaving.contains_key(&it.name().id()))
+        cx.others().any(|it| !is_leaving(&it) && !self.leaving.contains_key(&it.name().id()))
     }
 
     /// Returns whether a member has confirmed a change, and is not known to have restarted since.
@@ -246,7 +246,7 @@ impl Handoff {
 
 /// Returns the time from which a store is awaited. A member that has been alone for long does not wait.
 fn vacant_since(cx: &Context) -> Instant {
-    if cx.node.members().len() > 1 { cx.now } else { last_departure(cx).unwrap_or(Instant::ZERO) }
+    if cx.others().next().is_some() { cx.now } else { last_departure(cx).unwrap_or(Instant::ZERO) }
 }
 
 /// Returns the time at which the last member with a store has left or failed.

@@ -10,7 +10,8 @@
 //! ```
 //!
 //! A job names its [`Heirs`], unless it is for a named member or for many. A job is in one place at a time, so it still runs at most
-//! once. One without an heir stays with a worker that leaves. If it has not run in the end, that worker's leave is `false`.
+//! once. One without an heir stays with a worker that leaves. If it has not run in the end, that worker's leave is `false`. A job that
+//! arrives during the announcement goes back to its sender, which chooses another worker.
 
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -21,7 +22,7 @@ use bytes::Bytes;
 use swim_core::{Member, MemberId};
 
 use super::Talk;
-use crate::context::{Context, Discard};
+use crate::context::{Context, Discard, Lifecycle};
 use crate::dest::Dest;
 use crate::header::{Header, Heirs, Intent};
 use crate::inbox::Incoming;
@@ -123,7 +124,7 @@ fn kinds<'a>(jobs: impl Iterator<Item = (&'a TopicId, Heirs)>) -> BTreeMap<Kind,
 impl Talk {
     /// Handles a job with heirs. `has_arrived` is set if `peer` passes it on.
     pub(super) fn on_job(&mut self, peer: MemberId, message: Incoming, has_arrived: bool) {
-        let (Self { cx, jobs, .. }, topic) = (self, message.subject.topic);
+        let (Self { cx, jobs, publisher, .. }, topic) = (self, message.subject.topic);
         if cx.links.has_session(peer) && jobs.senders.insert(peer) && !cx.is_running() {
             jobs.unaware.extend(ask_to_stop(cx, peer).then_some(peer));
         }
@@ -134,12 +135,17 @@ impl Talk {
             cx.deliver(&subscriptions, message.clone());
             cx.inboxes.recycle(subscriptions);
         }
-        let stays = service.is_some_and(|inbox| cx.is_running() || !cx.inboxes.runs_messages(inbox));
-        if !stays
-            && jobs.bytes < BYTES_MAX
-            && message.job().is_some_and(|(_, it)| !workers(cx, &topic, it).is_empty())
-        {
-            jobs.push(message, true);
+        let is_returned = has_arrived && message.from == cx.id;
+        let stays =
+            !is_returned && service.is_some_and(|inbox| cx.is_running() || !cx.inboxes.runs_messages(inbox));
+        let has_heir =
+            |cx: &mut Context| message.job().is_some_and(|(_, it)| !workers(cx, &topic, it).is_empty());
+        if !stays && jobs.bytes < BYTES_MAX && (is_returned || has_heir(cx)) {
+            // The rest of the leave may be too short for a new connection.
+            let is_late = cx.lifecycle == Lifecycle::Announcing && !is_returned;
+            if !(is_late && publisher.pass_on(cx, peer, &message.subject, &payload_of(&message, true))) {
+                jobs.push(message, true);
+            }
         } else if let Some(inbox) = service {
             cx.push_message(inbox, peer, message);
         } else {
@@ -219,6 +225,12 @@ impl Talk {
     }
 }
 
+fn payload_of(job: &Incoming, has_arrived: bool) -> Payload {
+    let route = has_arrived.then(|| Forwarding { author: job.from, hops: 0, receivers: Vec::new() });
+    let heirs = job.job().map(|(_, heirs)| heirs);
+    Payload::message(job.subject.clone(), Intent::Tell, heirs, job.body.clone()).with_forwarding(route)
+}
+
 /// Sends a member the register which says that this one leaves. Returns whether to expect its response.
 fn ask_to_stop(cx: &mut Context, sender: MemberId) -> bool {
     let local = cx.node.local();
@@ -254,7 +266,7 @@ impl Talk {
     #[expect(clippy::result_large_err, reason = "the job goes back into its queue")]
     fn place(&mut self, job: Job) -> Result<(), Job> {
         let Self { cx, publisher, calls, jobs, .. } = self;
-        let (Incoming { from: author, subject, body, .. }, topic) = (&job.message, job.message.subject.topic);
+        let (Incoming { from: author, subject, .. }, topic) = (&job.message, job.message.subject.topic);
         let heirs = job.message.job().map(|(_, heirs)| heirs);
         let workers = heirs.map_or_else(Vec::new, |heirs| workers(cx, &topic, heirs));
         let is_worker = |member: &Member<'_>| workers.contains(&member.name().id());
@@ -262,11 +274,7 @@ impl Talk {
         while let Some(to) =
             calls.choose_receiver(cx, Dest::AnyWhere(&is_worker), &topic, &full).filter(|&it| it != cx.id)
         {
-            let route =
-                job.has_arrived.then(|| Forwarding { author: *author, hops: 0, receivers: Vec::new() });
-            let payload =
-                Payload::message(subject.clone(), Intent::Tell, heirs, body.clone()).with_forwarding(route);
-            if publisher.pass_on(cx, to, subject, &payload) {
+            if publisher.pass_on(cx, to, subject, &payload_of(&job.message, job.has_arrived)) {
                 return Ok(());
             }
             full.push(to);

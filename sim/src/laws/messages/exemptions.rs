@@ -168,8 +168,8 @@ exemptions! {
     DeclaredDead = "declared-dead" {
         cause: "The sender has declared the receiver dead, or a fault has kept the two from meeting.",
         end: "It covers only what was sent before the sender considered the receiver alive again.",
-        reason: "A flush waits for live members, and reports a loss with a failed member for 30 s.",
-        manual: "members.md", "Lost broadcasts, and messages to a dead member, are reported only for 30 s.",
+        reason: "A broadcast or write goes to the members that its sender considers alive.",
+        manual: "messaging.md", "A sender does not wait for a member that is declared dead.",
     }
     SenderGone = "sender-gone" {
         cause: "The process of the sender has ended.",
@@ -181,7 +181,7 @@ exemptions! {
         cause: "The receiver is down, leaves, or has restarted.",
         end: "It covers only what was sent to that process.",
         reason: "An inbox ends with its process.",
-        manual: "members.md", "A receiver that has left causes no error.",
+        manual: "members.md", "neither does a publication or broadcast for a member that has left.",
     }
     Forwarded = "forwarded" {
         cause: "A broadcast or a write of key-values has more than `max_direct` receivers, so other members forward it.",
@@ -226,10 +226,10 @@ exemptions! {
         manual: "members.md", "A flush fails once for messages that were lost since the previous flush",
     }
     Old = "old" {
-        cause: "A broadcast or a write of key-values is older than the time for which members answer for it.",
-        end: "It covers only that broadcast or write.",
-        reason: "A flush covers lost broadcasts for 30 s and writes for a minute, and broadcasts are kept for ten minutes.",
-        manual: "members.md", "Lost broadcasts, and messages to a dead member, are reported only for 30 s.",
+        cause: "A broadcast is older than the time for which members keep it.",
+        end: "It covers only that broadcast.",
+        reason: "With bounded memory, broadcasts cannot be kept for ever.",
+        manual: "messaging.md", "including those that were partitioned for up to ten minutes",
     }
     StoreLimit = "store-limit" {
         cause: "A copy of key-values may exceed a limit of its holder.",
@@ -250,7 +250,7 @@ exemptions! {
         manual: "members.md", "`Last` | Every peer has left, was seen to exit, or was banned or dismissed.",
     }
     NoPeer = "no-peer" {
-        cause: "The member has declared all its peers dead, apart from those that have left.",
+        cause: "The member has declared all its peers dead, apart from those that have left, or its other seeds have never responded.",
         end: "It ends when one of them is back.",
         reason: "They may be running, so a flush fails for each write and broadcast that none of them is known to have.",
         manual: "members.md", "`flush` and `leave` fail immediately for any write or broadcast that no peer is known to have.",

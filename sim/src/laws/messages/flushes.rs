@@ -10,11 +10,6 @@ use super::{Done, Exemption, FAULTS, MemberRun, MessageStep, Note, Parties, Rule
 
 /// Time after its join from which all members know a member.
 const KNOWN_AFTER: Duration = Duration::from_secs(5);
-/// Time for which a flush reports a lost broadcast, and any loss with a member that has failed.
-const RECENT_LOSS: Duration = Duration::from_secs(30);
-/// Time for which a flush waits for a write of key-values.
-const RECENT_WRITE: Duration = Duration::from_secs(60);
-
 /// Something that a member has sent or written.
 #[derive(Clone, Copy)]
 struct Item {
@@ -37,15 +32,10 @@ impl Item {
         Self { kind, at, is_reported: false }
     }
 
-    /// Returns the exemption if a flush at this time no longer answers for it.
-    fn expiry(&self, now: Instant) -> Option<Exemption> {
-        match self.kind {
-            // A flush asks again for the last write of key-values and of each channel.
-            Kind::Message(_) | Kind::Broadcast if self.is_reported => Some(Exemption::Reported),
-            Kind::Broadcast if now.since(self.at) >= RECENT_LOSS => Some(Exemption::Old),
-            Kind::Write if now.since(self.at) >= RECENT_WRITE => Some(Exemption::Old),
-            _ => None,
-        }
+    /// Returns the exemption if a flush no longer answers for it. A flush asks again for the last write of key-values and of each channel.
+    fn expiry(&self) -> Option<Exemption> {
+        (self.is_reported && matches!(self.kind, Kind::Message(_) | Kind::Broadcast))
+            .then_some(Exemption::Reported)
     }
 }
 
@@ -154,8 +144,8 @@ impl Debt {
         let path = Parties::Path { from, to };
         let was_dead = step.views.was_dead(from, to, at);
         let is_unreachable = match kind {
-            // The sender has named the receiver, so it must report the loss for a while.
-            Kind::Message(_) => was_dead && step.now.since(at) >= RECENT_LOSS,
+            // The sender has named the receiver, so it must report the loss.
+            Kind::Message(_) => false,
             _ => {
                 let was_known = step.views.alive_since(from, reader).is_some_and(|since| since <= at);
                 was_dead || !was_known && step.fault_among(FAULTS, Parties::Around(from), joined).is_some()
@@ -163,13 +153,12 @@ impl Debt {
         };
         // A message to a process that has crashed has arrived, or is reported, unless that member has restarted and left since.
         let is_owed = matches!(kind, Kind::Message(_))
-            && step.leavers.range(reader..=MemberRun { run: u32::MAX, ..reader }).next().is_none()
-            && step.now.since(at) < RECENT_LOSS;
+            && step.leavers.range(reader..=MemberRun { run: u32::MAX, ..reader }).next().is_none();
         if !step.stays(reader) && !is_owed {
             Some(Exemption::ReceiverGone)
         } else if is_unreachable {
             Some(Exemption::DeclaredDead)
-        } else if let Some(expiry) = self.item.expiry(step.now) {
+        } else if let Some(expiry) = self.item.expiry() {
             Some(expiry)
         } else if kind == Kind::Write && step.was_refused(reader, from, at) {
             Some(Exemption::StoreLimit)
@@ -292,7 +281,7 @@ impl Handoffs {
         let has_later_peer = || step.views.live_peers(by).iter().any(|peer| !handoff.peers.contains(peer));
         if peers.is_empty() {
             Some(Exemption::Alone)
-        } else if let Some(expiry) = handoff.item.expiry(step.now) {
+        } else if let Some(expiry) = handoff.item.expiry() {
             Some(expiry)
         } else if handoff.channel.as_ref().is_some_and(has_rival) {
             Some(Exemption::Overwritten)

@@ -16,6 +16,8 @@ pub(super) struct Views {
     all: BTreeMap<(u32, u32), View>,
     /// The members that believe to be the last one, and since when. The laws of membership compare that with the truth.
     last_since: BTreeMap<u32, Instant>,
+    /// The members whose other seeds or saved peers do not respond.
+    presumed_first: BTreeSet<u32>,
     /// The last time at which an observer has considered a crashed process of a subject alive; `None` while it does.
     stale: BTreeMap<(u32, u32), Option<Instant>>,
 }
@@ -70,6 +72,11 @@ impl Views {
     }
 
     pub(super) fn record_contact(&mut self, now: Instant, observer: u32, contact: Contact) {
+        if contact == Contact::PresumedFirst {
+            self.presumed_first.insert(observer);
+        } else {
+            self.presumed_first.remove(&observer);
+        }
         if contact == Contact::Last {
             self.last_since.entry(observer).or_insert(now);
         } else {
@@ -122,11 +129,11 @@ impl Views {
         self.of(observer).filter(|(_, view)| view.state == State::Alive).map(|(subject, _)| subject).collect()
     }
 
-    /// Returns whether a member has declared another one dead, and knows no live one.
+    /// Returns whether a member has declared another one dead or misses one since its start, and knows no live one.
     pub(super) fn has_lost_peers(&self, observer: u32) -> bool {
         let has =
             |state| self.of(observer).any(|(other, view)| other.member != observer && view.state == state);
-        has(State::Dead) && !has(State::Alive)
+        has(State::Dead) && !has(State::Alive) || self.presumed_first.contains(&observer)
     }
 
     fn of(&self, observer: u32) -> impl Iterator<Item = (MemberRun, &View)> {

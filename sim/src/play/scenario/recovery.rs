@@ -366,6 +366,11 @@ impl<M: Participant> Recovery<'_, M> {
             self.world.cluster.crash(third);
             self.pass(CRASH, &all);
             self.apply(MemberFault::Leave(fourth));
+            // It first spreads its last tags.
+            let until = self.world.cluster.now() + HANDOFF_MAX;
+            while self.running().contains(&fourth) && self.world.cluster.now() < until {
+                self.world.cluster.run_for(TRY);
+            }
             self.pass(LEAVE, &all);
         }
         self.reach_partly();
@@ -629,6 +634,9 @@ const PARTLY_REACHABLE: &[Gate] = &[Gate { rule: "L10", bound: dissemination, ma
 
 /// A node has left. Gossip rarely misses a member, which then learns of it by anti-entropy.
 const LEAVE: &[Gate] = &[Gate { rule: "L6", bound: lossy_dissemination, matters: knows_no_others }];
+
+/// Time within which a node announces its leave.
+const HANDOFF_MAX: Duration = Duration::from_secs(10);
 
 /// A node has crashed.
 const CRASH: &[Gate] = &[Gate { rule: "L1", bound: detection, matters: knows_no_others }];

@@ -53,8 +53,7 @@ impl TopicConfirmations {
     /// Returns the members that may not know the topics of this version.
     pub(super) fn lacking(&self, cx: &Context, goal: u64) -> impl Iterator<Item = MemberId> {
         // A leave has removed the topics.
-        let others =
-            cx.node.members().skip(1).filter(|it| cx.is_running() && can_talk(it) && !is_leaving(it));
+        let others = cx.others().filter(|it| cx.is_running() && can_talk(it) && !is_leaving(it));
         others
             .map(|member| member.name().id())
             .filter(move |&member| self.missing(member, goal).next().is_some())

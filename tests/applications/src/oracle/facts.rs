@@ -130,7 +130,7 @@ impl Facts<'_> {
     fn own_seed(&self, process: usize) -> Option<usize> {
         let name =
             self.member(self.name(process)).seed.as_ref().filter(|it| self.member(it).seed.is_none())?;
-        // Manual: "If a seed or saved peer is still joining, the member also tries that one's seeds within those 4 s."
+        // Manual: "If a seed or saved peer is still joining, the member also tries that one's seeds."
         let latest = self.process(process).started + 1.0;
         self.runs_of(name).find(|&seed| {
             self.stays(seed) && self.joins_at_once(seed) && self.process(seed).started <= latest

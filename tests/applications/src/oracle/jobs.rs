@@ -52,7 +52,7 @@ pub(super) fn judge(facts: &Facts<'_>, verdict: &mut Verdict) {
     }
 }
 
-fn is_named(message: &Message) -> bool {
+pub(super) fn is_named(message: &Message) -> bool {
     matches!(message.how, Some(How::Tell(Some(To::Named(_)))))
 }
 

@@ -382,7 +382,18 @@ impl Reading<'_> {
             // Manual: "Broadcasts and calls are not ordered relative to `tell` and `publish`."
             let series = (message.is_broadcast(), coalesces.then_some(&message.topic));
             let Some((earlier, earlier_stamp)) = last.insert(series, (number, stamp)) else { continue };
-            if self.may_learn_late(self.message(earlier), message) {
+            // Manual: "A job that is passed on loses its place in the order of its sender."
+            let may_be_passed_on = |it: &Message| {
+                let mut workers = facts
+                    .history
+                    .inboxes
+                    .iter()
+                    .filter(|inbox| inbox.service().is_some() && inbox.options().covers(&it.topic));
+                it.is_for_one()
+                    && !super::jobs::is_named(it)
+                    && workers.any(|inbox| inbox.closed.is_some() || !facts.stays(inbox.process))
+            };
+            if self.may_learn_late(self.message(earlier), message) || may_be_passed_on(message) {
                 continue;
             }
             // Two tasks have no order while both wait.

@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 pub use self::facts::Facts;
-use crate::history::{Flush, Place, Process};
+use crate::history::{Flush, Inbox, Message, Place, Process};
 use crate::plan::{How, Step, is_many};
 
 macro_rules! laws {
@@ -202,7 +202,35 @@ fn must_succeed(facts: &Facts<'_>, flush: &Flush) -> bool {
     if early.any(|message| matches!(&message.how, Some(How::Tell(to)) if !is_many(to.as_ref()))) {
         return false;
     }
-    // Manual: "Both return `true` if all data has arrived and no message is still queued for a local handler."
+    // Manual: "`flush` of a write or broadcast from this state | fails | succeeds | fails"
+    if !facts.is_in_cluster(flush.process, flush.began) && !facts.joins_at_once(flush.process) {
+        return false;
+    }
+    // Manual: "or if no other member opens a store within 3 s"
+    let has_store = |process: usize| facts.process(process).store_opened.is_some_and(|at| at <= flush.began);
+    let is_holder = |other: usize| other != flush.process && has_store(other) && facts.ending(other) > end;
+    if has_store(flush.process) && history.processes.len() > 1 && !(0..history.processes.len()).any(is_holder)
+    {
+        return false;
+    }
+    // Manual: "A flush fails once for messages that were lost since the previous flush"
+    let may_lack_receiver = |message: &Message| {
+        let inboxes = || history.inboxes.iter().filter(|it| it.options().covers(&message.topic));
+        let lasts = |it: &Inbox| it.closed.is_none() && facts.ending(it.process) > end;
+        let is_heir =
+            |it: &Inbox| lasts(it) && it.service().is_some() && it.opened + facts.settle <= message.began;
+        let has_heir = !jobs::is_named(message) && facts.is_calm() && inboxes().any(is_heir);
+        !has_heir
+            && (inboxes().next().is_none() || !inboxes().all(|it| lasts(it) && it.opened <= message.began))
+    };
+    if history
+        .messages
+        .iter()
+        .any(|it| it.process == flush.process && it.is_for_one() && may_lack_receiver(it))
+    {
+        return false;
+    }
+    // Manual: "Both return `true` if all data has arrived, and each handler and queued job has finished"
     let mut own_inboxes = history.inboxes.iter().filter(|inbox| inbox.process == flush.process);
     if own_inboxes.any(|inbox| inbox.service().is_some_and(|it| flush.is_leave || it.streams())) {
         return false;

@@ -158,7 +158,7 @@ fn hands_over(facts: &Facts<'_>, write: &Write, flush: &Flush) -> bool {
     let history = facts.history;
     let Write { process: writer, ref place, at, .. } = *write;
     let flushed = flush.result.as_ref().map_or(flush.began, |(at, _)| *at);
-    // Manual: "`flush` of a write or broadcast from this state | fails | succeeds | succeeds"
+    // Manual: "`flush` of a write or broadcast from this state | fails | succeeds | fails"
     if !facts.is_in_cluster(writer, at) || !facts.is_calm_until(facts.since(writer)) {
         return false;
     }
