@@ -8,6 +8,7 @@ use crate::wire::{Fields, Reader};
 mod kind {
     pub(super) const REFERRAL: u8 = 38;
     pub(super) const RETRY: u8 = 39;
+    pub(super) const LISTENING: u8 = 40;
 }
 
 /// A message of a member whose table may lack the cluster, because it is still joining.
@@ -16,8 +17,10 @@ mod kind {
 pub enum JoinMessage<'a> {
     /// A seed or saved peer whose response the sender still awaits. The receiver can join through it, too.
     Referral(AddrRef<'a>),
-    /// The sender does not know the addresses of its seeds yet. The receiver can try again soon.
+    /// The sender still resolves its seeds, or awaits a member that has found it. The receiver can try again soon.
     Retry,
+    /// The sender listens for a running cluster for so many more milliseconds. The receiver can try again then.
+    Listening(u16),
 }
 
 messages! {
@@ -31,6 +34,7 @@ fn read(kind: u8, bytes: &[u8]) -> Result<Option<JoinMessage<'_>>, Malformed> {
     let message = match kind {
         kind::REFERRAL => JoinMessage::Referral(Fields::read(&mut Reader::new(bytes))?),
         kind::RETRY => JoinMessage::Retry,
+        kind::LISTENING => JoinMessage::Listening(Fields::read(&mut Reader::new(bytes))?),
         _ => return Ok(None),
     };
     if message.is_within_limits() { Ok(Some(message)) } else { Err(Malformed::OverLimit) }
@@ -40,7 +44,7 @@ impl JoinMessage<'_> {
     fn is_within_limits(&self) -> bool {
         match self {
             Self::Referral(addr) => addr.check().is_ok(),
-            Self::Retry => true,
+            Self::Retry | Self::Listening(_) => true,
         }
     }
 }
@@ -53,6 +57,9 @@ impl FrameWriter<'_> {
             && self.append(|writer| match message {
                 JoinMessage::Referral(addr) => writer.message(kind::REFERRAL, |writer| addr.write(writer)),
                 JoinMessage::Retry => writer.message(kind::RETRY, |_| {}),
+                JoinMessage::Listening(millis) => {
+                    writer.message(kind::LISTENING, |writer| millis.write(writer))
+                }
             })
     }
 }

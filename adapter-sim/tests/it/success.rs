@@ -150,7 +150,7 @@ fn a_flush_waits_for_a_channel_write_that_is_replaced_meanwhile() {
 #[test]
 fn a_flush_ends_although_its_channel_is_written_all_the_time() {
     for_each_seed(|mut cluster| {
-        cluster.network.link = Link { latency: MS * 20..=MS * 20, loss: 0.0 };
+        cluster.network.set_links(Link { latency: MS * 20..=MS * 20, loss: 0.0 });
         let result = kept::<Cell<_>>();
         idle(&mut cluster, "a");
         let b = cluster.spawn("b", move |cluster| async move {
@@ -293,7 +293,7 @@ fn a_job_for_a_member_that_does_not_serve_its_topic_fails_the_flush() {
 fn each_job_runs_once_whenever_one_of_two_workers_leaves() {
     for leaves_after in (0..700).step_by(35) {
         let mut cluster = Cluster::new(u64::from(leaves_after));
-        cluster.network.link = Link { latency: MS * 50..=MS * 50, loss: 0.0 };
+        cluster.network.set_links(Link { latency: MS * 50..=MS * 50, loss: 0.0 });
         let done = kept::<Jobs>();
         worker(&mut cluster, "stays", (MS * 10, secs(100)), done);
         let has_left = worker(&mut cluster, "leaves", (MS * 10, secs(8) + MS * leaves_after), done);
@@ -392,9 +392,9 @@ fn a_map_that_follows_a_watch_loses_each_key_that_its_owner_removes_or_ends_with
             let own = cluster.store(StoreConfig::new())?;
             let keys = || (0..2_000).map(|key| key.to_string());
             if runs.replace(1) == 0 {
-                own.write(keys().fold(StoreWrite::new(), |write, key| write.set(&key, "1")))?;
+                own.write(keys().fold(StoreWrite::new(), |write, key| write.set(key, "1")))?;
                 cluster.sleep(secs(6)).await;
-                own.write(keys().fold(StoreWrite::new(), |write, key| write.remove(&key)))?;
+                own.write(keys().fold(StoreWrite::new(), |write, key| write.remove(key)))?;
             }
             pending().await
         });

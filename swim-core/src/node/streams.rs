@@ -275,6 +275,9 @@ impl Node {
             | Phase::Requesting { purpose, .. }
             | Phase::AwaitingResponse { purpose, .. } => match purpose {
                 Purpose::Join { seed, attempt: Attempt::Round { .. } } => self.on_join_failed(seed, reason),
+                Purpose::Join { seed, attempt: Attempt::Search { .. } } if reason == JoinFailure::Refused => {
+                    self.sync.on_search_refused(&mut self.cx, seed);
+                }
                 // The search takes its next step after this input.
                 Purpose::Join { attempt: Attempt::Search { .. }, .. } => {}
                 Purpose::Probe { nonce, .. } => self.detector.on_stream_probe_failed(&mut self.cx, nonce),

@@ -77,13 +77,17 @@ impl Sync {
         let addr = known.and_then(|index| cx.recipient(index)).map(|to| to.addr).or_else(|| source.cloned());
         let Some(addr) = addr.filter(|_| cx.lifecycle == Lifecycle::Running) else { return };
         if self.search.is_some() {
-            return self.add_to_search(addr);
+            // Otherwise the search leads to a member that listens.
+            if !has_joined_here && self.first_join.time_to_listen(cx).is_some() {
+                self.add_to_search(addr);
+            }
+            return;
         }
         match self.join_status(cx) {
             JoinStatus::Joined => return,
             // It must not found a cluster beside the one of this member.
-            JoinStatus::First => self.first_join.start_wait(cx.now),
-            _ if may_be_first && self.finder.addr().is_none() => self.first_join.start_wait(cx.now),
+            JoinStatus::First => self.first_join.extend_wait(cx.now),
+            _ if may_be_first && self.finder.addr().is_none() => self.first_join.extend_wait(cx.now),
             _ => {}
         }
         self.ask(cx, Recipient { addr, id: member });

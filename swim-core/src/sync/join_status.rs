@@ -22,7 +22,7 @@ pub(super) const JOIN_TIME: Duration = Duration::from_secs(4);
 const LAST_ATTEMPT: Duration = Duration::from_millis(400);
 /// Gossip intervals for which a node listens for its cluster. Members ping an absent seed at least once in each.
 const LISTENING_INTERVALS: u32 = 4;
-const LISTENING_MAX: Duration = Duration::from_secs(1);
+pub(super) const LISTENING_MAX: Duration = Duration::from_secs(1);
 
 /// Progress of a node's first join.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -108,9 +108,10 @@ impl FirstJoin {
         matches!(self.wait, Wait::Between { since, until } if cx.now < until.min(since + age))
     }
 
-    /// Returns whether a running cluster may still find this node, so that it neither founds one nor tells others that it knows all.
-    pub(super) fn is_listening(&self, cx: &Context) -> bool {
-        self.is_younger_than(cx, listening_time(cx))
+    /// Returns the time for which a running cluster may still find this node. Until then it founds none.
+    pub(super) fn time_to_listen(&self, cx: &Context) -> Option<Duration> {
+        let Wait::Between { since, .. } = self.wait else { return None };
+        Some((since + listening_time(cx)).since(cx.now)).filter(|time| !time.is_zero() && self.may_be_first())
     }
 
     pub(super) fn may_be_first(&self) -> bool {
@@ -120,6 +121,13 @@ impl FirstJoin {
     /// Starts the time for a join, whatever the node has known before.
     pub(super) fn start_wait(&mut self, now: Instant) {
         self.wait = Wait::Between { since: now, until: now + JOIN_TIME };
+    }
+
+    /// Gives a member that has found this node the time for a join.
+    pub(super) fn extend_wait(&mut self, now: Instant) {
+        if let Wait::Between { until, .. } = &mut self.wait {
+            *until = now + JOIN_TIME;
+        }
     }
 
     /// Returns the time until the last attempt before the wait ends, unless that has passed.
@@ -149,7 +157,7 @@ impl Sync {
                 // Members that have joined this node need not wait for the rest of its time.
                 knows_others()
                     && self.have_seeds_failed()
-                    && !self.first_join.is_listening(cx)
+                    && self.first_join.time_to_listen(cx).is_none()
                     && self.finder.addr().is_none()
             };
         match founds {
@@ -214,7 +222,9 @@ impl Sync {
         match (self.join_status(cx), &mut self.first_join.wait) {
             (JoinStatus::Joined, wait) => *wait = Wait::Joined,
             // Further seeds do not prolong the wait.
-            (JoinStatus::Joining { .. }, Wait::Between { since, until }) => *until = *since + JOIN_TIME,
+            (JoinStatus::Joining { .. }, Wait::Between { since, until }) => {
+                *until = (*since + JOIN_TIME).max(*until)
+            }
             _ => self.first_join.start_wait(now),
         }
     }

@@ -28,6 +28,7 @@
 
 use alloc::vec::Vec;
 use core::mem;
+use core::time::Duration;
 
 use swim_codec::Addr;
 
@@ -38,14 +39,14 @@ use crate::machine::Instant;
 use crate::sync::Sync;
 use crate::sync::finder::Finder;
 use crate::sync::join::seed_timeout;
-use crate::sync::join_status::{JOIN_TIME, JoinStatus};
+use crate::sync::join_status::{JOIN_TIME, JoinStatus, LISTENING_MAX};
 use crate::timers::Timer;
 use crate::transport::exchange::{Attempt, Phase, Purpose, REFERRALS_MAX, Referrals};
 
 /// Maximum number of attempts of a search. If all members are seeds and start together, each would otherwise exchange tables
 /// with all others.
 const ADDRESSES_MAX: usize = REFERRALS_MAX;
-/// A member that resolves its seeds or listens is tried again after the gossip interval divided by this, which is 50 ms in a data centre. Later
+/// A member that resolves its seeds is tried again after the gossip interval divided by this, which is 50 ms in a data centre. Later
 /// it is the age of the search divided by this, so that a slow lookup costs few attempts.
 const RETRY_DIVISOR: u32 = 4;
 
@@ -59,6 +60,8 @@ pub(super) struct Search {
     queued: Vec<Addr>,
     /// Earliest time for these.
     resumes_at: Instant,
+    /// The last member that has asked for another attempt.
+    awaited: Option<Addr>,
     since: Instant,
     attempts_left: usize,
 }
@@ -73,8 +76,15 @@ impl Search {
     }
 
     /// Queues a member that resolves its seeds or listens. The pause limits these attempts.
-    fn retry(&mut self, cx: &Context, addr: Addr) {
-        self.resumes_at = self.next_retry(cx);
+    fn retry(&mut self, cx: &mut Context, addr: Addr, after: Duration) {
+        self.resumes_at = if after.is_zero() {
+            self.next_retry(cx)
+        } else {
+            // Not all members at once.
+            let spread = cx.rng.duration_up_to(cx.config.gossip_interval / RETRY_DIVISOR);
+            cx.now + after.min(LISTENING_MAX) + spread
+        };
+        self.awaited = Some(addr.clone());
         let has_time = cx.now < self.since + JOIN_TIME;
         if has_time && !self.queued.contains(&addr) && self.queued.len() < ADDRESSES_MAX {
             self.queued.push(addr);
@@ -98,8 +108,8 @@ impl Sync {
         }
         self.finder = Finder::default();
         let mut search = self.search.take().unwrap_or_else(|| self.new_search(cx, from.as_ref()));
-        if let Some(from) = from.filter(|_| referrals.asks_for_retry) {
-            search.retry(cx, from);
+        if let Some((from, after)) = from.zip(referrals.retry_after) {
+            search.retry(cx, from, after);
         }
         // Before this node's own seeds, which may be many that all start now.
         for addr in referrals.addrs.into_iter().filter(|addr| validate_addr(addr).is_ok()) {
@@ -119,6 +129,13 @@ impl Sync {
             self.complete_join(cx);
         } else if self.search.is_none() {
             self.search = Some(self.new_search(cx, Some(seed)));
+        }
+    }
+
+    /// Repeats an attempt for which a member had no room, if its response decides the join.
+    pub(crate) fn on_search_refused(&mut self, cx: &mut Context, addr: Addr) {
+        if let Some(search) = self.search.as_mut().filter(|search| search.awaited.as_ref() == Some(&addr)) {
+            search.retry(cx, addr, Duration::ZERO);
         }
     }
 
@@ -145,6 +162,7 @@ impl Sync {
             known,
             queued: Vec::new(),
             resumes_at: cx.now,
+            awaited: None,
             since: cx.now,
             attempts_left: ADDRESSES_MAX,
         }
@@ -177,7 +195,7 @@ impl Sync {
             }
             self.search = Some(search);
         }
-        let awaits_news = self.awaits_lookups(cx) || self.first_join.is_listening(cx);
+        let (awaits_lookups, listens_for) = (self.awaits_lookups(cx), self.first_join.time_to_listen(cx));
         let Some(search) = &mut self.search else { return };
         // That response usually completes the join.
         if is_restoring(cx) {
@@ -194,8 +212,9 @@ impl Sync {
             Some(None) => return cx.timers.clear(Timer::Search),
             Some(Some(until)) => until,
             None if !search.queued.is_empty() => search.resumes_at,
-            // No input shows that the lookups and the listening have had their time.
-            None if awaits_news => search.next_retry(cx),
+            // No input shows that the lookups have had their time.
+            None if awaits_lookups => search.next_retry(cx),
+            None if let Some(time) = listens_for => cx.now + time,
             None => return self.complete_join(cx),
         };
         cx.timers.set(Timer::Search, next);
@@ -236,8 +255,8 @@ impl Sync {
             addrs.extend(self.join.untried_seeds().chain(saved).take(room).cloned());
         }
         let awaits_finder = self.finder.addr().is_some() && self.first_join.deadline(cx).is_some();
-        let asks_for_retry = self.awaits_lookups(cx) || self.first_join.is_listening(cx) || awaits_finder;
-        Referrals { addrs, asks_for_retry }
+        let retry_soon = (self.awaits_lookups(cx) || awaits_finder).then_some(Duration::ZERO);
+        Referrals { addrs, retry_after: retry_soon.or_else(|| self.first_join.time_to_listen(cx)) }
     }
 
     /// Returns whether the driver may still find a seed that is worth the wait.

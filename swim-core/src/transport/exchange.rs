@@ -24,6 +24,7 @@ use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use core::cmp::Reverse;
 use core::net::IpAddr;
+use core::time::Duration;
 
 use swim_codec::{
     Ack, Addr, Bucket, Buckets, Challenge, Cookie, Destination, Echo, Epoch, Fingerprint, Frame, FrameWriter,
@@ -139,13 +140,14 @@ impl Phase {
 #[derive(Default)]
 pub(crate) struct Referrals {
     pub(crate) addrs: Vec<Addr>,
-    /// Set while the member resolves the names of its seeds, listens for its cluster, or waits for one that has found it.
-    pub(crate) asks_for_retry: bool,
+    /// Time after which the member may know more. It is zero while the member resolves the names of its seeds, or waits for one that
+    /// has found it.
+    pub(crate) retry_after: Option<Duration>,
 }
 
 impl Referrals {
     pub(crate) fn is_empty(&self) -> bool {
-        self.addrs.is_empty() && !self.asks_for_retry
+        self.addrs.is_empty() && self.retry_after.is_none()
     }
 
     /// Adds those of a frame. Returns `false` if one is malformed.
@@ -155,7 +157,10 @@ impl Referrals {
                 Ok(JoinMessage::Referral(addr)) if self.addrs.len() < REFERRALS_MAX => {
                     self.addrs.push(addr.to_addr());
                 }
-                Ok(JoinMessage::Retry) => self.asks_for_retry = true,
+                Ok(JoinMessage::Retry) => self.retry_after = Some(Duration::ZERO),
+                Ok(JoinMessage::Listening(millis)) => {
+                    self.retry_after = Some(Duration::from_millis(millis.into()))
+                }
                 Ok(_) => {}
                 Err(_) => return false,
             }
@@ -168,7 +173,10 @@ impl Referrals {
         for addr in &self.addrs {
             let _is_valid = frame.push_join(JoinMessage::Referral(addr.as_ref()));
         }
-        let _fits = self.asks_for_retry && frame.push_join(JoinMessage::Retry);
+        let _fits = self.retry_after.is_some_and(|time| {
+            let millis = u16::try_from(time.as_micros().div_ceil(1_000)).unwrap_or(u16::MAX);
+            frame.push_join(if millis == 0 { JoinMessage::Retry } else { JoinMessage::Listening(millis) })
+        });
     }
 }
 

@@ -71,9 +71,11 @@ pub(super) struct Fetcher {
     call: Option<OpenCall>,
     /// Cleared while the store is new.
     has_joined: bool,
+    /// Set once the values of a departed member were too large, until a limit rises.
+    has_refused_departed: bool,
 }
 
-budgets!(Fetcher { returns: [behind, call], stays: [has_joined] });
+budgets!(Fetcher { returns: [behind, call], stays: [has_joined, has_refused_departed] });
 
 #[derive(Clone, Copy)]
 struct Retry {
@@ -206,7 +208,7 @@ impl Fetcher {
     /// Ends all refusals, because a limit has risen. Those copies count as behind until a new response decides.
     pub(super) fn end_refusals(&mut self) {
         // No register shows which values of departed members were refused.
-        self.has_joined = false;
+        (self.has_joined, self.has_refused_departed) = (false, false);
         for retry in self.behind.values_mut() {
             if matches!(retry.reason, Reason::Refused(_)) {
                 retry.reason = Reason::Announced;
@@ -263,12 +265,14 @@ impl Fetcher {
     }
 
     /// Returns whether a new member that asks only here could miss the values of a departed one.
-    pub(super) fn may_lack_departed(&self, cx: &Context) -> bool {
-        self.is_new() || self.refused().any(|(owner, _)| !cx.is_live(owner))
+    pub(super) fn may_lack_departed(&self) -> bool {
+        self.is_new() || self.has_refused_departed
     }
 
-    /// Completes a new store that has nobody to ask.
+    /// Completes a new store that has nobody to ask, and records a refusal that can no longer be made up for.
     pub(super) fn review(&mut self, cx: &Context) {
+        let is_refused = self.refused().any(|(owner, _)| !cx.is_live(owner));
+        self.has_refused_departed |= is_refused;
         self.has_joined =
             self.has_joined || cx.node.contact().knows_cluster() && holders(cx).next().is_none();
     }

@@ -354,7 +354,7 @@ impl Store {
         if !self.unpublished.keys.is_empty() {
             next = earliest(next, Some(self.unpublished.next));
         }
-        if self.unpublished.registered != (self.own_version(cx).number, self.fetcher.may_lack_departed(cx)) {
+        if self.unpublished.registered != (self.own_version(cx).number, self.fetcher.may_lack_departed()) {
             next = earliest(next, Some(self.unpublished.next_register));
         }
         if self.compared.version != cx.node.internal_version() {
@@ -382,7 +382,7 @@ impl Store {
             self.unpublished.sent = own.version.number;
             self.unpublished.next = cx.now + BATCH;
         }
-        if self.unpublished.registered != (own.version.number, self.fetcher.may_lack_departed(cx))
+        if self.unpublished.registered != (own.version.number, self.fetcher.may_lack_departed())
             && self.unpublished.next_register <= cx.now
         {
             // Fails only while this member leaves.
@@ -393,7 +393,7 @@ impl Store {
     /// Sets the register to the number of the last change.
     fn publish_number(&mut self, cx: &mut Context) -> Result<(), RegisterError> {
         let version = self.own_version(cx);
-        self.unpublished.registered = (version.number, self.fetcher.may_lack_departed(cx));
+        self.unpublished.registered = (version.number, self.fetcher.may_lack_departed());
         self.unpublished.next_register = cx.now + REGISTER_INTERVAL;
         carriers::announce(cx, version, self.unpublished.registered.1)
     }

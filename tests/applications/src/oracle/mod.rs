@@ -203,7 +203,13 @@ fn must_succeed(facts: &Facts<'_>, flush: &Flush) -> bool {
         return false;
     }
     // Manual: "`flush` of a write or broadcast from this state | fails | succeeds | fails"
-    if !facts.is_in_cluster(flush.process, flush.began) && !facts.joins_at_once(flush.process) {
+    let is_absent = |seed: &String| {
+        facts.runs_of(seed).all(|run| facts.process(run).started + facts.settle > flush.began)
+    };
+    let has_absent_seed = facts.plan.seeds.iter().any(is_absent);
+    if !facts.joins_at_once(flush.process)
+        && (has_absent_seed || !facts.is_in_cluster(flush.process, flush.began))
+    {
         return false;
     }
     // Manual: "or if no other member opens a store within 3 s"
