@@ -41,6 +41,7 @@ share_methods! {
         fn unconfirmed_channels_until(self: &Self, time: Instant) -> usize;
         fn is_resolving_seeds(self: &Self) -> bool;
         fn is_presumed_first(self: &Self) -> bool;
+        fn may_be_joining(self: &Self) -> bool;
         fn has_lost_peers(self: &Self) -> bool;
         fn doubts_failure_of(self: &Self, member: MemberId) -> bool;
         fn time_in_contact(self: &Self) -> Duration;

@@ -192,13 +192,11 @@ fn handlers_that_run_to_their_end_survive_their_caller() {
 }
 
 #[test]
-fn other_handlers_end_with_their_caller_and_all_end_at_the_timeout() {
+fn other_handlers_outlast_their_caller_and_all_end_at_the_timeout() {
     for max_direct in [64, 2] {
-        assert_eq!(jobs_of_a_tool(CallOptions::new(), true, max_direct).1, 0);
-        assert_eq!(
-            jobs_of_a_tool(CallOptions::new().run_to_end().timeout(secs(3)), true, max_direct),
-            (10, 5)
-        );
+        for options in [CallOptions::new(), CallOptions::new().run_to_end()] {
+            assert_eq!(jobs_of_a_tool(options.timeout(secs(3)), true, max_direct), (10, 5));
+        }
     }
 }
 

@@ -120,7 +120,7 @@ fn jobs_that_a_leave_cuts_off_are_reported() {
     let result = run(|member| async move {
         member.serve(&JOBS, 3, |_, _| pending())?;
         member.sleep(secs(5)).await;
-        assert!(member.leave().await, "all that it has sent has arrived");
+        assert!(!member.leave().await, "its handlers have not finished");
         Ok(())
     });
     assert_reported(&result, "jobs_dropped", 3, &["\"jobs\" were dropped", "has left"]);

@@ -14,6 +14,8 @@ use crate::{kept, secs};
 
 const NEWS: Topic<u32> = Topic::new("news");
 const MS: Duration = Duration::from_millis(1);
+/// Milliseconds for which a seed listens for its cluster, with those over which the attempts of its members are spread.
+const LISTENING: u32 = 800 + 50;
 
 fn cluster(seed: u64) -> Cluster {
     println!("seed {seed}");
@@ -156,7 +158,7 @@ fn a_job_reaches_the_cluster_although_its_seed_still_resolves_names() {
 }
 
 #[test]
-fn a_seed_whose_names_do_not_exist_lets_a_member_join_at_once() {
+fn a_seed_whose_names_do_not_exist_lets_a_member_join_once_it_has_listened() {
     let mut cluster = cluster(1);
     set_seeds(&mut cluster, &[]);
     let seed = cluster.spawn("a", |_| pending());
@@ -164,13 +166,13 @@ fn a_seed_whose_names_do_not_exist_lets_a_member_join_at_once() {
     cluster.with(seed, |talk, now| talk.join(now, &[]));
     set_seeds(&mut cluster, &["a"]);
     let member = cluster.spawn("b", |_| pending());
-    assert!(time_to_join(&mut cluster, &[member]) <= MS * 10);
+    assert!(time_to_join(&mut cluster, &[member]) <= MS * (LISTENING + 10));
 }
 
 #[test]
 fn seeds_that_find_each_other_wait_only_briefly_for_another_name() {
     // Without a lookup time, the name server does not respond.
-    for (lookup, limit) in [(Some(2), 70), (None, 1_300)] {
+    for (lookup, limit) in [(Some(2), LISTENING + 70), (None, 1_300)] {
         let mut cluster = cluster(1);
         set_seeds(&mut cluster, &[]);
         let nodes = ["a", "b", "c"].map(|name| cluster.spawn(name, |_| pending()));
@@ -220,21 +222,22 @@ fn a_job_reaches_the_cluster_although_a_saved_peer_that_has_not_joined_responds_
 }
 
 #[test]
-fn seeds_that_start_together_join_within_a_few_round_trips() {
+fn seeds_that_start_together_join_a_few_round_trips_after_they_have_listened() {
     for (count, limit) in [(2, 10), (3, 10), (5, 20), (24, 30)] {
         let mut cluster = cluster(count);
         cluster.seeds = Some((0..count).map(|number| format!("m{number}")).collect());
         cluster.start_after = MS;
         let nodes: Vec<_> =
             (0..count).map(|number| cluster.spawn(&format!("m{number}"), |_| pending())).collect();
-        assert!(time_to_join(&mut cluster, &nodes) <= MS * limit);
+        assert!(time_to_join(&mut cluster, &nodes) <= MS * (LISTENING + limit));
     }
 }
 
 #[test]
 fn a_seed_whose_other_seed_is_down_lets_a_member_join() {
-    // Only within the seed's first probe timeout is a silent host not yet distinguishable from a distant one.
-    for (is_silent, delay, limit) in [(false, 0, 20), (false, 600, 10), (true, 600, 10), (true, 0, 520)] {
+    for (is_silent, delay, limit) in
+        [(false, 0, LISTENING + 20), (false, 900, 10), (true, 900, 10), (true, 0, LISTENING + 20)]
+    {
         let mut cluster = cluster(1);
         let down = cluster.spawn("a", |_| pending());
         cluster.crash(down);

@@ -114,7 +114,9 @@ fn a_loop_that_tells_the_members_with_a_condition_survives_its_start_and_arrives
         cluster.run_for(SECOND);
         cluster.spawn("script", |cluster| async move {
             let is_db = |member: &Member<'_>| member.name().as_str() == "db";
-            while cluster.tell(Dest::Where(&is_db), &NEWS, &1)? == 0 {
+            while cluster.tell(Dest::Where(&is_db), &NEWS, &1)
+                == Err(adapter_sim::error::SendError::NotJoined)
+            {
                 cluster.sleep(SECOND / 1_000).await;
             }
             pending().await
@@ -125,7 +127,7 @@ fn a_loop_that_tells_the_members_with_a_condition_survives_its_start_and_arrives
 }
 
 #[test]
-fn a_call_with_a_condition_before_the_join_finds_no_handler() {
+fn a_call_with_a_condition_before_the_join_is_not_sent() {
     for_each_seed(|mut cluster| {
         let kind = kept::<RefCell<Option<CallErrorKind>>>();
         cluster.spawn("seed", |_| pending());
@@ -135,6 +137,6 @@ fn a_call_with_a_condition_before_the_join_finds_no_handler() {
             pending().await
         });
         cluster.run_for(10 * SECOND);
-        assert_eq!(kind.take(), Some(CallErrorKind::NoHandler));
+        assert_eq!(kind.take(), Some(CallErrorKind::Unreachable));
     });
 }

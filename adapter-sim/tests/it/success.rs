@@ -215,6 +215,26 @@ fn a_member_that_wakes_after_a_tombstone_does_not_introduce_one_that_has_left() 
 }
 
 #[test]
+fn a_message_right_after_a_long_sleep_waits_for_the_new_join() {
+    for_each_seed(|mut cluster| {
+        cluster.config.tombstone = secs(120);
+        let done = kept::<Jobs>();
+        worker(&mut cluster, "worker", (MS, secs(1_000)), done);
+        let sleeper = cluster.spawn("sleeper", |cluster| async move {
+            cluster.sleep(secs(100)).await;
+            assert_eq!(cluster.send(Dest::All, &JOB, &1).await?, 1);
+            pending().await
+        });
+        cluster.run_for(secs(10));
+        cluster.pause(sleeper);
+        cluster.run_for(secs(400));
+        cluster.resume(sleeper);
+        cluster.run_for(secs(5));
+        assert_eq!(*done.lock().unwrap(), [1]);
+    });
+}
+
+#[test]
 fn the_last_values_of_more_tags_than_fit_a_datagram_precede_the_leave() {
     for_each_seed(|mut cluster| {
         let updates = kept::<RefCell<BTreeSet<String>>>();

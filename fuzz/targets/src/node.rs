@@ -206,6 +206,11 @@ impl Harness {
         if unverified(&self.node) > before {
             let mut response_len = 0;
             drain(&mut self.node, |node, transmit, bytes| {
+                // Any input shows the node that it has slept, so that it joins again through a member of its table.
+                if matches!(transmit, Transmit::Connect { to, .. } if node.members().any(|member| member.addr() == *to))
+                {
+                    return;
+                }
                 assert_eq!(*transmit, Transmit::Datagram { to: addr(from) });
                 self.peers.receive(&mut node.keyring().clone(), transmit, bytes);
                 response_len += bytes.len();

@@ -53,6 +53,12 @@ impl Node {
         self.sync.join_status(&self.cx)
     }
 
+    /// Returns `false` only if the status is [`JoinStatus::Joined`] or [`JoinStatus::First`]. It is quicker than that query.
+    #[inline]
+    pub(crate) fn may_be_joining(&self) -> bool {
+        self.sync.awaits_table()
+    }
+
     /// Returns what is known so far about why no seed has responded.
     #[must_use]
     pub fn join_error(&self) -> JoinError {
@@ -94,7 +100,8 @@ impl Node {
     /// Leaves like [`leave`](Self::leave), but waits for this time until another member has its writes to state channels.
     /// It shortens a wait that has begun.
     pub fn leave_within(&mut self, now: Instant, time: Duration) {
-        if self.unconfirmed_channels() == 0 && !self.is_handing_off() && !self.must_find_cluster() {
+        let has_writes = self.unconfirmed_channels() > 0 || self.recent_tags.need_gossip(&self.cx);
+        if !has_writes && !self.is_handing_off() && !self.must_find_cluster() {
             return self.leave(now);
         }
         self.record(now, &JournalInput::LeaveWithin(time));

@@ -180,9 +180,14 @@ impl Node {
     /// Handles the end of the peer's direction.
     fn on_finished(&mut self, slot: u8, mut exchange: Exchange) {
         let is_complete = exchange.decoder.buffered() == 0;
-        // A member that probes or joins this node tells nothing about an earlier cluster. One that repairs its table does.
-        let has_joined_here =
-            !matches!(exchange.phase, Phase::AwaitingRequest(Request::Records { sums: Some(_), .. }));
+        // A member that probes or joins this node tells nothing about an earlier cluster, unless it has other state channels. One that
+        // repairs its table does.
+        let has_joined_here = match exchange.phase {
+            Phase::AwaitingRequest(Request::Records { ref sums, channels }) => {
+                sums.is_none() && channels.is_none_or(|differing| differing.is_empty())
+            }
+            _ => true,
+        };
         let response = match exchange.phase {
             Phase::AwaitingResponse { purpose, responder: Some(member), checksum, referrals }
                 if is_complete =>
@@ -275,8 +280,10 @@ impl Node {
             | Phase::Requesting { purpose, .. }
             | Phase::AwaitingResponse { purpose, .. } => match purpose {
                 Purpose::Join { seed, attempt: Attempt::Round { .. } } => self.on_join_failed(seed, reason),
-                Purpose::Join { seed, attempt: Attempt::Search { .. } } if reason == JoinFailure::Refused => {
-                    self.sync.on_search_refused(&mut self.cx, seed);
+                Purpose::Join { seed, attempt: Attempt::Search { .. } }
+                    if reason == JoinFailure::Unreachable =>
+                {
+                    self.sync.stop_awaiting(&seed);
                 }
                 // The search takes its next step after this input.
                 Purpose::Join { attempt: Attempt::Search { .. }, .. } => {}

@@ -60,8 +60,8 @@ pub(super) struct Search {
     queued: Vec<Addr>,
     /// Earliest time for these.
     resumes_at: Instant,
-    /// The last member that has asked for another attempt.
-    awaited: Option<Addr>,
+    /// The members that have asked for another attempt. The search does not succeed without their final responses.
+    awaited: Vec<Addr>,
     since: Instant,
     attempts_left: usize,
 }
@@ -84,10 +84,18 @@ impl Search {
             let spread = cx.rng.duration_up_to(cx.config.gossip_interval / RETRY_DIVISOR);
             cx.now + after.min(LISTENING_MAX) + spread
         };
-        self.awaited = Some(addr.clone());
-        let has_time = cx.now < self.since + JOIN_TIME;
-        if has_time && !self.queued.contains(&addr) && self.queued.len() < ADDRESSES_MAX {
-            self.queued.push(addr);
+        if self.awaited.len() < ADDRESSES_MAX {
+            self.awaited.push(addr);
+        }
+        self.queue_awaited(cx);
+    }
+
+    /// Queues the awaited members, unless a correct one would have stopped looking by now.
+    fn queue_awaited(&mut self, cx: &Context) {
+        for addr in self.awaited.iter().filter(|_| cx.now < self.since + JOIN_TIME + LISTENING_MAX) {
+            if !self.queued.contains(addr) {
+                self.queued.push(addr.clone());
+            }
         }
     }
 
@@ -108,6 +116,7 @@ impl Sync {
         }
         self.finder = Finder::default();
         let mut search = self.search.take().unwrap_or_else(|| self.new_search(cx, from.as_ref()));
+        search.awaited.retain(|addr| Some(addr) != from.as_ref());
         if let Some((from, after)) = from.zip(referrals.retry_after) {
             search.retry(cx, from, after);
         }
@@ -132,10 +141,10 @@ impl Sync {
         }
     }
 
-    /// Repeats an attempt for which a member had no room, if its response decides the join.
-    pub(crate) fn on_search_refused(&mut self, cx: &mut Context, addr: Addr) {
-        if let Some(search) = self.search.as_mut().filter(|search| search.awaited.as_ref() == Some(&addr)) {
-            search.retry(cx, addr, Duration::ZERO);
+    /// Handles an address at which no member runs any more.
+    pub(crate) fn stop_awaiting(&mut self, addr: &Addr) {
+        if let Some(search) = &mut self.search {
+            search.awaited.retain(|awaited| awaited != addr);
         }
     }
 
@@ -162,7 +171,7 @@ impl Sync {
             known,
             queued: Vec::new(),
             resumes_at: cx.now,
-            awaited: None,
+            awaited: Vec::new(),
             since: cx.now,
             attempts_left: ADDRESSES_MAX,
         }
@@ -205,6 +214,15 @@ impl Sync {
             for addr in mem::take(&mut search.queued) {
                 let attempt = Attempt::Search { since: cx.now };
                 let _stream = cx.dial(Purpose::Join { seed: addr.clone(), attempt }, addr);
+            }
+        }
+        if awaited_attempts(cx).next().is_none() && search.queued.is_empty() && !search.awaited.is_empty() {
+            search.resumes_at = search.next_retry(cx);
+            search.queue_awaited(cx);
+            if search.queued.is_empty() {
+                // The join has failed, until any member finds this node.
+                self.take_search(cx);
+                return;
             }
         }
         let next = match awaited_attempts(cx).map(|(_, until)| until).reduce(|a, b| Some(a?.max(b?))) {

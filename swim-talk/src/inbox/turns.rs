@@ -1,17 +1,21 @@
-//! How one-way jobs and calls take turns at a service: while both wait, each side gets half of the handlers' time.
+//! How one-way jobs and calls take turns at a service: while both wait, calls get two thirds of the handlers' time, because
+//! only they have deadlines.
 //!
-//! In the order of arrival, a backlog of jobs would let each call time out. So a job goes first only if jobs have no more handlers
-//! than calls, and the calls have made up for the time in which they had fewer.
+//! In the order of arrival, a backlog of jobs would let each call time out. So a job goes first only if jobs are within their share of
+//! the handlers, and the calls have made up for the time in which jobs had more.
 
 use core::time::Duration;
 
 use swim_core::Instant;
 
+/// The time of calls for each unit of that of jobs.
+const CALL_SHARE: usize = 2;
+
 #[derive(Default)]
 pub(super) struct Turns {
     /// Number of handlers that run jobs.
     pub(super) jobs: usize,
-    /// Time that the handlers of jobs have had more than those of calls, since the last job began.
+    /// Time that calls are owed since the last job began.
     lead: Duration,
     updated: Instant,
 }
@@ -33,12 +37,16 @@ impl Turns {
     }
 
     pub(super) fn is_turn_of_jobs(&self, now: Instant, taken: usize) -> bool {
-        2 * self.jobs <= taken && self.lead_at(now, taken).is_zero()
+        (1 + CALL_SHARE) * self.jobs <= taken && self.lead_at(now, taken).is_zero()
     }
 
     fn lead_at(&self, now: Instant, taken: usize) -> Duration {
+        // An idle worker has no call left to which it owes anything.
+        if taken == 0 && self.updated < now {
+            return Duration::ZERO;
+        }
         let time_of =
             |slots: usize| now.since(self.updated).saturating_mul(u32::try_from(slots).unwrap_or(u32::MAX));
-        self.lead.saturating_add(time_of(self.jobs)).saturating_sub(time_of(taken - self.jobs))
+        self.lead.saturating_add(time_of(CALL_SHARE * self.jobs)).saturating_sub(time_of(taken - self.jobs))
     }
 }

@@ -10,7 +10,7 @@ use swim_core::MemberId;
 
 use super::Links;
 use super::budget::Budget;
-use super::lanes::Lane;
+use super::lanes::{Lane, LaneKey};
 use super::session::Outbound;
 use super::transport::Transport;
 use crate::header::Header;
@@ -33,8 +33,17 @@ impl<T: Transport> Links<T> {
         self.lanes.take_where((to, Lane::Bulk), |payload| Budget::of(payload) == Budget::Streams)
     }
 
-    /// Returns those that have, by the numbers of their packets without an ack.
-    pub(crate) fn unconfirmed_messages(&self, to: MemberId) -> Vec<(u64, Vec<Payload>)> {
+    /// Returns whether the receiver may have reported the packets of a lane as missed, so that they must not arrive.
+    pub(super) fn is_given_up(&self, key: LaneKey) -> bool {
+        self.peers.outbound(key).is_some_and(|outbound| outbound.is_given_up)
+    }
+
+    /// Returns the messages that have left, by the numbers of their packets without an ack. Only their present link may still bring them.
+    pub(crate) fn unconfirmed_messages(&mut self, to: MemberId) -> Vec<(u64, Vec<Payload>)> {
+        if let Some(peer) = self.peers.get_mut(to) {
+            let outbound = peer.session.lane(Lane::Bulk).0;
+            outbound.is_given_up = outbound.has_unacked();
+        }
         let packets = self.peers.outbound((to, Lane::Bulk)).into_iter().flat_map(Outbound::packets);
         packets
             .map(|(number, packet)| {

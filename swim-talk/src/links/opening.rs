@@ -135,7 +135,7 @@ impl<T: Transport> Links<T> {
 
     fn need(&self, cx: &LinkContext<'_, T>, key: LaneKey) -> Need {
         match self.lanes.get(key) {
-            _ if self.peers.is_gone(key.0) => Need::Nothing,
+            _ if self.peers.is_gone(key.0) || self.is_given_up(key) => Need::Nothing,
             Some(lane) if lane.carrier.is_none() && self.has_work(key) => Need::Delivery,
             Some(lane) if lane.carrier.is_none() => lane.need,
             Some(_) if self.is_stalled(cx, key) => Need::Delivery,
@@ -438,6 +438,7 @@ impl<T: Transport> Links<T> {
             _ if cx.node.listed(member).is_some_and(|listed| epoch < listed.epoch) => {
                 return self.abort(cx, stream);
             }
+            _ if self.is_given_up(key) => return self.abort(cx, stream),
             Meeting::Outdated => return self.abort(cx, stream),
             Meeting::Unordered => return self.renew(cx, member),
             Meeting::Replaces => {

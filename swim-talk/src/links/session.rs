@@ -175,6 +175,8 @@ pub(super) struct Outbound {
     pub(super) schemas: SessionSchemas,
     /// Version up to which the registers with this member's topics were sent.
     pub(super) topics: u64,
+    /// Set once a [farewell](super::farewell) has named its packets. No new link may carry them then.
+    pub(super) is_given_up: bool,
 }
 
 impl Outbound {

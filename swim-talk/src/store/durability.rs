@@ -3,7 +3,7 @@
 use core::mem;
 
 use swim_core::internal::NodeInternals as _;
-use swim_core::{Instant, MemberId, State};
+use swim_core::{Instant, Member, MemberId, State};
 
 use crate::context::Context;
 use crate::store::handoff::{Wanted, last_departure};
@@ -72,7 +72,12 @@ impl Store {
             return if has_values { HolderStatus::Missing } else { HolderStatus::Fine };
         } else {
             // The cluster ends with this member, unless a store is only restarting. It cannot have had a later write.
-            has_values && is_leave && last_departure(cx).is_some_and(|at| at <= self.written_at())
+            let has_failed =
+                |member: Member<'_>| member.state() == State::Dead && StoreView::is_published_by(&member);
+            let is_owed = cx.node.departed().any(has_failed)
+                && write.is_some_and(|number| self.is_stranded(cx, number));
+            has_values
+                && (is_owed || is_leave && last_departure(cx).is_some_and(|at| at <= self.written_at()))
         };
         match is_needed {
             false => HolderStatus::Fine,

@@ -205,7 +205,7 @@ impl Fetcher {
         }
     }
 
-    /// Ends all refusals, because a limit has risen. Those copies count as behind until a new response decides.
+    /// Ends all refusals, because they may be outdated. Those copies count as behind until a new response decides.
     pub(super) fn end_refusals(&mut self) {
         // No register shows which values of departed members were refused.
         (self.has_joined, self.has_refused_departed) = (false, false);

@@ -227,9 +227,14 @@ impl Store {
         self.copies.next_review = Some(now);
         self.fetcher.retry_refused(now, |_, _| true);
         if after.max_bytes > before.max_bytes || after.max_total_bytes > before.max_total_bytes {
-            self.fetcher.end_refusals();
-            self.compared.version = 0;
+            self.fetch_all_again();
         }
+    }
+
+    /// Asks another member for all that is missing here, as a new store does.
+    pub(crate) fn fetch_all_again(&mut self) {
+        self.fetcher.end_refusals();
+        self.compared.version = 0;
     }
 
     pub(crate) fn view(&self, member: MemberId) -> Option<StoreView<'_>> {
@@ -449,8 +454,8 @@ impl Store {
         let live = offers.iter().filter(|offer| self.copies.lacks_live(cx, offer));
         let mut wanted: Vec<_> = live.map(|offer| (offer.owner, offer.version)).collect();
         wanted.extend(self.copies.compare(cx, offers).wanted);
-        // The owner's own flush reports a refusal, and a limit of this member is no fault of the caller.
-        wanted.retain(|&(owner, _)| owner == from || !self.fetcher.is_refused(owner));
+        // A live owner still has its values.
+        wanted.retain(|&(owner, _)| owner == from || !cx.is_live(owner) || !self.fetcher.is_refused(owner));
         for &(owner, version) in wanted.iter().filter(|_| cx.is_running()) {
             self.fetcher.request(cx, owner, version, Some(from));
         }

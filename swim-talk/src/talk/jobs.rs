@@ -285,7 +285,9 @@ impl Talk {
         match cx.inboxes.taking_jobs(&topic) {
             Some(_) if !job.has_arrived => cx.on_message(Intent::Tell, job.message),
             Some(inbox) => cx.push_message(inbox, cx.id, job.message),
-            None if !job.has_arrived => cx.report_dropped(cx.id, 1, LossCause::NoInbox),
+            None if *author == cx.id && cx.is_running() || !job.has_arrived => {
+                cx.report_dropped(cx.id, 1, LossCause::NoInbox)
+            }
             None => {
                 let (count, cause) =
                     (job.message.count() as u64, "its service has ended before it began them");

@@ -10,6 +10,7 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use bytes::Bytes;
+use swim_core::internal::NodeInternals as _;
 use swim_core::{Instant, JoinStatus, Member, MemberId};
 
 use super::Talk;
@@ -155,9 +156,14 @@ impl Talk {
 
     /// Follows the status of the node, and sends what has waited once it is no longer joining.
     pub(super) fn follow_join(&mut self) {
-        if !matches!(self.cx.join, JoinStatus::Joined) {
+        let had_joined = matches!(self.cx.join, JoinStatus::Joined);
+        // A node joins again after a long sleep.
+        if !had_joined || self.cx.node.may_be_joining() {
             let was_joining = self.cx.is_joining();
             self.cx.join = self.cx.node.join_status();
+            if let Some(store) = self.store.as_mut().filter(|_| had_joined && self.cx.is_joining()) {
+                store.fetch_all_again();
+            }
             if was_joining && !self.cx.is_joining() {
                 self.on_join_ended();
             }

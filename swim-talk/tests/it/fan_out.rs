@@ -18,7 +18,12 @@ fn reach_all(size: usize, max_links: usize, millis: u64) {
     let (mut cluster, nodes) = with_links(size, max_links);
     assert_eq!(cluster.tell(nodes[0], Dest::All, NEWS, "news".into()), Ok(size - 1));
     let call = cluster.ask(nodes[0], Dest::All, ECHO, "call", CallOptions::new());
-    run(&mut cluster, ms(millis));
+    for _ in 0..millis / 5 {
+        run(&mut cluster, ms(5));
+        // Links that close count until their peers have responded.
+        let streams = cluster.streams(nodes[0]);
+        assert!(streams <= 2 * max_links + 16, "{streams} connections");
+    }
     let reached = nodes.iter().filter(|&&node| cluster.app(node).bodies() == ["news"]).count();
     let replies = &cluster.app(nodes[0]).replies[&call];
     let answers = replies.iter().filter(|(_, reply)| matches!(reply, CallEvent::Answer { .. })).count();

@@ -187,7 +187,10 @@ fn the_oracle_objects_to_a_falsified_history() {
     assert_eq!(laws(|it| it.inboxes[0].items.swap(0, 1)), [Law::Order]);
     assert_eq!(laws(|it| it.inboxes[0].items.push((4.0, Item::Message(2, None)))), [Law::Once]);
     assert_eq!(laws(|it| it.handlers.clear()), [Law::Response]);
-    assert_eq!(laws(|it| it.processes[0].last_view.as_mut().unwrap().values.clear()), [Law::Durable]);
+    assert_eq!(
+        laws(|it| it.processes[0].last_view.as_mut().unwrap().values.clear()),
+        [Law::Mirror, Law::Durable]
+    );
     assert_eq!(laws(|it| it.claims[0].held_until += 1.0), [Law::OneHolder]);
     assert_eq!(laws(|it| it.flushes[0].result = Some((9.0, Err("false".into())))), [Law::Flushed]);
     let reject = |history: &mut History| {

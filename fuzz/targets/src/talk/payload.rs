@@ -47,8 +47,9 @@ const GAP: u8 = 6;
 const BROADCAST: u8 = 8;
 const STORE_UPDATE: u8 = 15;
 const SCHEMA: u8 = 18;
-/// A part of an update of key-values with two changes and an empty trailer, and a request for updates with two versions.
-const STORE_LAYOUTS: [&str; 2] = ["mnnnb2nk1snk00000", "2m1nnm0b"];
+/// A part of an update of key-values with two changes and an empty trailer, a request for updates with two versions, and one for a
+/// confirmation with an offer.
+const STORE_LAYOUTS: [&str; 3] = ["mnnnb2nk1snk00000", "02m1nnm0b", "11mnnenn"];
 const STORE: TopicId = TopicId::new("talk/store", "1");
 
 /// Lets a forger send messages to a member.
@@ -163,7 +164,7 @@ fn write_field(field: u8, input: &mut Input<'_>, depth: usize, out: &mut Vec<u8>
         b'w' => out.extend(number(input).to_be_bytes()),
         // An intent, a cause of a loss, and a register or a lane. The last value of each does not exist.
         b'i' => out.push(input.byte() % 4),
-        b'u' => out.push(input.byte() % 11),
+        b'u' => out.push(input.byte() % 12),
         b'g' => out.push(input.byte() % 9),
         // The terms of late binding, and a trace context.
         b'l' => write_option("nn", input, out),
@@ -197,10 +198,11 @@ fn write_field(field: u8, input: &mut Input<'_>, depth: usize, out: &mut Vec<u8>
             out.extend(message(kind, input, depth + 1));
         }
         // A body.
-        _ => match input.byte() % 4 {
-            0 => out.resize(out.len() + input.body_len(), 0),
-            1 => out.extend(input.bytes()),
-            layout => write_fields(STORE_LAYOUTS[usize::from(layout - 2)], input, depth, out),
+        _ => match input.byte() % 8 {
+            0 | 4 => out.resize(out.len() + input.body_len(), 0),
+            1 | 5 => out.extend(input.bytes()),
+            2 | 6 => write_fields(STORE_LAYOUTS[0], input, depth, out),
+            layout => write_fields(STORE_LAYOUTS[1 + usize::from(layout / 4)], input, depth, out),
         },
     }
 }
@@ -218,10 +220,12 @@ fn write_subject(input: &mut Input<'_>, out: &mut Vec<u8>) {
     out.extend(name);
 }
 
-/// Writes whether a message is a batch, its subject, and its values.
+/// Writes whether a message is a batch, its heirs, its subject, and its values.
 fn write_values(input: &mut Input<'_>, out: &mut Vec<u8>) {
-    let is_batch = input.byte() & 1;
+    let choice = input.byte();
+    let is_batch = choice & 1;
     out.push(is_batch);
+    write_fields(["0", "10", "11w", "12mmm"][usize::from(choice >> 1 & 3)], input, 0, out);
     write_subject(input, out);
     if is_batch == 0 {
         return write_field(b'*', input, 0, out);

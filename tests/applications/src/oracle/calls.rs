@@ -58,7 +58,7 @@ fn judge_share(facts: &Facts<'_>, verdict: &mut Verdict) {
     let (count, each) = (jobs.count() as f64, seconds(step.work_ms + step.job_ms));
     let handlers = if step.handlers == 0 { 16.0 } else { f64::from(step.handlers) };
     if count > 0.0 {
-        // Manual: "While both wait, one-way jobs and calls each get half of a worker's time."
+        // Manual: "While both wait, calls get two thirds of a worker's time, and one-way jobs the rest."
         let (used, waited) = (count * each / handlers, wait.end - wait.start);
         verdict.demand(Law::Share, used <= 0.6 * waited + each, || {
             (
