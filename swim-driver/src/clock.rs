@@ -7,10 +7,11 @@ use std::time::{Duration, Instant as StdInstant, SystemTime, UNIX_EPOCH};
 
 use swim_core::{Epoch, Instant};
 
-/// Time since a driver started, which is the machine's [`Instant::ZERO`]. It includes the time in which the host was suspended.
+/// Time since a driver started, which is the machine's [`Instant::ZERO`]. It keeps running while the host is suspended, so
+/// that a suspend looks like any other pause.
 #[derive(Clone, Copy, Debug)]
 pub struct Clock {
-    started: Duration,
+    started: boot_time::Instant,
 }
 
 /// The clock that the handles of a machine use.
@@ -68,13 +69,13 @@ impl Time {
 
 impl Clock {
     pub(crate) fn start() -> Self {
-        Self { started: uptime() }
+        Self { started: boot_time::Instant::now() }
     }
 
     /// Returns the current time of the machine.
     #[must_use]
     pub fn now(self) -> Instant {
-        Instant::ZERO + uptime().saturating_sub(self.started)
+        Instant::ZERO + self.started.elapsed()
     }
 
     /// Converts a time of the machine to that of the operating system. The result is at most a day from now, because
@@ -90,25 +91,6 @@ impl Clock {
 #[allow(clippy::disallowed_methods, reason = "this is the adapters' clock")]
 pub(crate) fn monotonic() -> StdInstant {
     StdInstant::now()
-}
-
-/// Reads a clock that keeps running while the host is suspended, so that a suspend looks like any other pause.
-#[cfg(unix)]
-fn uptime() -> Duration {
-    use rustix::time::{ClockId, clock_gettime};
-    let clock = cfg_select! {
-        any(target_os = "linux", target_os = "android") => ClockId::Boottime,
-        _ => ClockId::Monotonic,
-    };
-    Duration::try_from(clock_gettime(clock)).unwrap_or_default()
-}
-
-/// On Windows, the clock of the standard library counts a suspend.
-#[cfg(windows)]
-fn uptime() -> Duration {
-    static ORIGIN: std::sync::LazyLock<StdInstant> = std::sync::LazyLock::new(monotonic);
-    let origin = *ORIGIN;
-    monotonic() - origin
 }
 
 /// Returns a new epoch for a member: the milliseconds since 1970, or the last result in this process plus one, if that

@@ -115,6 +115,13 @@ impl Channels {
         Ok(())
     }
 
+    /// Stops waiting for a confirmation of the earlier writes to a channel, which the last one stands for.
+    pub(crate) fn forget_replaced(&mut self, channel: &str) {
+        if let Some(own) = self.unconfirmed.get_mut(channel) {
+            own.since = own.record.age.at;
+        }
+    }
+
     /// Gives an own write a stamp that outranks the known record of its channel, and sends it.
     fn publish(&mut self, cx: &mut Context, mut record: Record) {
         let known = cx.channels.find(&record.channel).map(|known| (known.stamp, known.age.get(cx.now)));

@@ -54,7 +54,11 @@ impl Node {
         self.record(now, &JournalInput::WriteState { channel, value });
         self.advance(now);
         self.check_writable()?;
-        self.channels.write(&mut self.cx, channel, value)
+        self.channels.write(&mut self.cx, channel, value)?;
+        if self.contact() == crate::Contact::Last {
+            self.channels.forget_replaced(channel);
+        }
+        Ok(())
     }
 
     /// Returns the value of a state channel with the name of its writer. O(log n).

@@ -354,13 +354,16 @@ fn a_restored_node_joins_its_former_members_or_is_the_first_one() {
 }
 
 #[test]
-fn a_node_that_members_have_found_stays_joined_when_it_gets_further_seeds() {
+fn a_node_joins_through_the_member_that_finds_it_and_stays_joined_when_it_gets_further_seeds() {
     for is_named in [true, false] {
         let mut lab = Lab::new();
         lab.join(&[addr(9)]);
         lab.fail([0]);
         let member = Puppet::new("member", 2);
         lab.receive(member, &[member.alive(0)]);
+        assert!(matches!(lab.node.join_status(), JoinStatus::Joining { .. }));
+        assert_eq!(lab.connects(), [addr(9), member.addr]);
+        lab.serve(member, &[member.alive(0)]);
         assert_eq!(lab.node.join_status(), JoinStatus::Joined);
         if is_named {
             lab.node.describe_seeds(lab.now, SeedList::Pending);

@@ -138,13 +138,16 @@ fn a_message_that_ends_before_its_body_is_rejected() {
 }
 
 #[test]
-fn only_a_broadcast_or_an_update_of_key_values_is_forwarded() {
+fn only_a_broadcast_a_job_or_an_update_of_key_values_is_forwarded() {
     for_each_seed(4000, |rng| {
         let receivers = (0..number(rng, 9)).map(|id| MemberId::from_bytes([id; 8])).collect();
         let (sent, forwarding) =
             (payload(rng), Forwarding { author: MemberId::from_bytes([2; 8]), hops: 1, receivers });
         let received = Received::of_datagram(PEER, &sent.with_forwarding(Some(forwarding.clone())).encode());
-        let is_forwarded = matches!(sent.header, Header::Broadcast(_) | Header::StoreUpdate);
+        let is_forwarded = matches!(
+            sent.header,
+            Header::Broadcast(_) | Header::StoreUpdate | Header::Tell { heirs: Some(_), .. }
+        );
         let expected = is_forwarded.then(|| (sent.encode(), Some(forwarding.into())));
         assert_eq!(received.map(|it| (it.to_payload().encode(), it.forwarding)), expected);
     });
@@ -166,7 +169,7 @@ fn a_batch_decodes_to_its_values_and_is_rejected_if_the_last_one_is_cut() {
 /// All members with this version of messaging decode these bytes.
 #[test]
 fn headers_keep_their_encoding() {
-    let expected = "00 0102030405060708 02 00; \
+    let expected = "00 0102030405060708 02 00 0100; \
         01 04 0102030405060708 04 01 00 01 00 01 8306 8306 01 07070707070707070707070707070707 0808080808080808 01; \
         02 04 01 03; 03 04; 04 04; 05 04; 06 0102030405060708 00 04 04 05; 07 03; \
         08 0909090909090909 05 05 8306 05 04 04 0102030405060708 05; 09 0909090909090909 05 05 05; 0a 01 00; 0c 04 05; \

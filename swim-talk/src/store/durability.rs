@@ -20,10 +20,12 @@ pub(crate) enum HolderStatus {
 }
 
 impl Store {
-    /// Returns the number of the last change, unless a flush has confirmed it. The opening is the change 0, because it replaces
+    /// Returns the number of the last change, unless a flush has confirmed it, and a process that has done so still runs.
+    /// The opening is the change 0, because it replaces
     /// the values of an earlier process.
     pub(crate) fn unflushed_write(&self, cx: &Context) -> Option<u64> {
-        Some(self.own_version(cx).number).filter(|&number| Some(number) > self.flushed)
+        Some(self.own_version(cx).number)
+            .filter(|&number| Some(number) > self.flushed || !self.handoff.was_confirmed(cx, number))
     }
 
     pub(crate) fn on_flush_ended(&mut self, number: u64) {
@@ -71,13 +73,15 @@ impl Store {
         } else if cx.node.is_presumed_first() {
             return if has_values { HolderStatus::Missing } else { HolderStatus::Fine };
         } else {
-            // The cluster ends with this member, unless a store is only restarting. It cannot have had a later write.
             let has_failed =
                 |member: Member<'_>| member.state() == State::Dead && StoreView::is_published_by(&member);
             let is_owed = cx.node.departed().any(has_failed)
                 && write.is_some_and(|number| self.is_stranded(cx, number));
-            has_values
-                && (is_owed || is_leave && last_departure(cx).is_some_and(|at| at <= self.written_at()))
+            // The cluster ends with this member, unless a store is only restarting. It cannot have had a later write.
+            let may_return = is_leave
+                && self.handoff.awaits_holder()
+                && last_departure(cx).is_some_and(|at| at <= self.written_at());
+            has_values && (is_owed || may_return)
         };
         match is_needed {
             false => HolderStatus::Fine,

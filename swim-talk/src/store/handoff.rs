@@ -223,6 +223,7 @@ impl Handoff {
         });
         let cx = &*services.cx;
         self.leaving.retain(|&member, &mut epoch| is_holder(cx, member, epoch));
+        self.confirmed_by.retain(|&(member, epoch)| !has_restarted(cx, member, epoch));
         // A member that leaves is owed nothing. Otherwise many scripts that end at once would all wait for each other.
         let mut candidates: Vec<_> =
             holders(cx).filter(|it| !is_leaving(it) && !self.leaving.contains_key(&it.name().id())).collect();

@@ -30,6 +30,8 @@
 //! | `Copies::entries` | replaced by the new run, or dropped | live again | departed | dropped after `keep_departed` |
 //! | `Fetcher::behind` | a refusal ends | kept | ends after its attempts | – |
 //! | `Handoff::holders`, `Handoff::leaving` | asked again | asked again | dropped | – |
+//! | `Handoff::estate` | the heir decides | kept | kept | kept: it exists only during a leave |
+//! | `Responses::done` | kept | kept | kept | kept: it is the result of a call that has ended |
 //! | `Handoff::confirmed_by` | void | kept | kept | replaced by the next change |
 //! | `StoresWait::missing` | awaits the new run | – | dropped | – |
 //! | `Voter::claimants`, `Lock::queue` | by epoch; expire by time alone, for safety | the same | released by a leave | – |

@@ -152,7 +152,8 @@ fn a_lone_survivor_has_no_error_for_what_has_arrived_before() {
 fn the_first_member_and_the_last_one_flush_and_leave_at_once() {
     for size in [1, 2, 5] {
         let (mut cluster, nodes, _) = with_stores(5, size);
-        cluster.with(nodes[0], |app, now| app.talk.describe_seeds(now, SeedList::WithSelf));
+        let seeds = if size == 1 { SeedList::OnlySelf } else { SeedList::WithSelf };
+        cluster.with(nodes[0], |app, now| app.talk.describe_seeds(now, seeds));
         for &other in &nodes[1..] {
             cluster.with(other, |app, now| app.talk.leave(now));
         }

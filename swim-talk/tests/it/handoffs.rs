@@ -97,12 +97,13 @@ fn a_leave_without_an_earlier_flush_waits_for_the_store_of_the_only_holder_after
 }
 
 #[test]
-fn a_flush_does_not_wait_for_a_restarted_member_that_has_never_had_a_store() {
+fn a_flush_fails_if_no_other_member_opens_a_store() {
     let (mut cluster, nodes, runs) = cluster(23, 2);
     open(&mut cluster, &nodes[..1], &StoreWrite::new().set("key", "value"));
     cluster.restart(nodes[1], |seed, now| member(1, 2, false, &runs, seed, now));
     run(&mut cluster, ms(200));
-    assert_eq!(flush(&mut cluster, nodes[0], TIMEOUT), (Duration::ZERO, Ok(())));
+    let (time, result) = flush(&mut cluster, nodes[0], TIMEOUT);
+    assert_eq!((time, result.map_err(|error| error.is_only_store)), (ms(3_000), Err(true)));
 }
 
 /// Returns an owner whose last write is over a minute old. These holders have just restarted, and need 3 s to fetch it.
@@ -144,33 +145,25 @@ fn a_store_that_has_long_been_empty_does_not_fail_a_leave() {
 }
 
 #[test]
-fn an_old_write_does_not_delay_a_leave_while_any_holder_has_it() {
-    // The owner asks two holders first, which are the restarted ones in one of these cases.
-    for restarted in [[1, 2], [1, 3], [2, 3]] {
-        let (mut cluster, nodes, _) = with_old_write(4, &restarted);
-        cluster.with(nodes[0], |app, now| app.talk.leave(now));
-        run(&mut cluster, ms(1_100));
-        assert!(!cluster.app(nodes[0]).talk.is_draining(), "{restarted:?}");
-        assert_eq!(cluster.app(nodes[0]).talk.undelivered(), None, "{restarted:?}");
-    }
+fn a_leave_waits_until_all_holders_have_an_old_write() {
+    let (mut cluster, nodes, _) = with_old_write(4, &[1, 3]);
+    assert_eq!(leave(&mut cluster, nodes[0], None).1, None);
+    assert!(nodes[1..].iter().all(|&node| values(&cluster, node, id(0)).len() == 1));
 }
 
 #[test]
-fn an_old_write_does_not_fail_a_leave_if_its_holder_is_silent() {
+fn an_old_write_fails_a_leave_if_its_only_holder_is_silent() {
     let (mut cluster, nodes, _) = with_old_write(2, &[]);
     cluster.network.isolate(nodes[1]);
-    cluster.with(nodes[0], |app, now| app.talk.leave(now));
-    run(&mut cluster, ms(1_100));
-    assert!(!cluster.app(nodes[0]).talk.is_draining());
-    assert_eq!(cluster.app(nodes[0]).talk.undelivered(), None);
+    assert!(leave(&mut cluster, nodes[0], None).1.is_some());
 }
 
 #[test]
-fn a_restarted_holder_that_opens_no_store_delays_a_flush_briefly_and_only_if_it_was_the_only_one() {
-    for (size, bound) in [(2, ms(2_050)), (3, ms(50))] {
+fn a_restarted_holder_that_opens_no_store_fails_a_flush_only_if_it_was_the_only_one() {
+    for (size, bound, succeeds) in [(2, ms(3_050), false), (3, ms(50), true)] {
         let (mut cluster, nodes, _) = with_holder_that_has_no_store_yet(21, size);
         let (time, result) = flush(&mut cluster, nodes[0], TIMEOUT);
-        assert!(time <= bound && result.is_ok(), "{result:?} after {time:?} with {size} members");
+        assert!(time <= bound && result.is_ok() == succeeds, "{result:?} after {time:?} with {size} members");
     }
 }
 
@@ -212,7 +205,6 @@ fn a_holder_that_leaves_confirms_nothing_and_is_not_waited_for() {
 
 #[test]
 fn members_that_all_leave_together_do_not_wait_for_each_other() {
-    // A leave treats changes of the last minute differently.
     for age in [0, 61_000] {
         let (mut cluster, nodes, _) = with_stores(6, 4);
         for &node in &nodes {
@@ -251,9 +243,9 @@ fn a_key_of_an_earlier_run_is_gone_after_its_removal_and_a_flush() {
 }
 
 #[test]
-fn the_removal_of_a_missing_key_delays_no_flush_once_the_store_has_been_open_for_a_minute() {
+fn the_removal_of_a_missing_key_delays_no_flush_once_the_store_is_flushed() {
     let (mut cluster, nodes, _) = with_stores(8, 2);
-    run(&mut cluster, ms(61_000));
+    assert_eq!(flush(&mut cluster, nodes[0], TIMEOUT).1, Ok(()));
     write(&mut cluster, nodes[0], StoreWrite::new().remove("missing"));
     assert_eq!(flush(&mut cluster, nodes[0], TIMEOUT), (Duration::ZERO, Ok(())));
 }

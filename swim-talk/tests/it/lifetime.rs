@@ -104,7 +104,7 @@ fn a_leave_gives_up_after_eight_seconds_and_tells_both_sides() {
     run(&mut cluster, ms(10_000));
     let reader = cluster.app(nodes[1]);
     let read = reader.bodies().len() as u64;
-    assert_eq!((read, missed(reader), reader.talk.stats().messages_cut), (8, 12, 1));
+    assert_eq!((read, missed(reader)), (8, 12));
     let warning = cluster.app(nodes[0]).talk.leave_warning().unwrap();
     assert!(warning.contains("\"m1\" has not confirmed 12 messages"), "{warning}");
     assert_eq!(missing.unwrap().count(), 12);
@@ -253,8 +253,8 @@ fn a_receiver_that_crashes_is_named_and_one_that_leaves_is_not() {
 }
 
 #[test]
-fn a_receiver_that_has_failed_is_no_reason_to_allow_more_time_and_is_forgotten_after_a_while() {
-    for (later, is_named) in [(20_000, true), (90_000, false)] {
+fn a_receiver_that_has_failed_is_no_reason_to_allow_more_time_however_late_the_flush_comes() {
+    for later in [20_000, 90_000] {
         let (mut cluster, nodes, _) = slow_cluster(8, 100_000);
         // Short ones, which are in flight at the crash. A long one would begin again through a relay.
         for _ in 0..100 {
@@ -264,7 +264,7 @@ fn a_receiver_that_has_failed_is_no_reason_to_allow_more_time_and_is_forgotten_a
         cluster.crash(nodes[1]);
         run(&mut cluster, ms(later));
         let error = flush(&mut cluster, nodes[0], ms(20_000)).1.err().map(|error| error.to_string());
-        assert_eq!(error.is_some(), is_named, "{error:?}");
+        assert!(error.is_some());
         assert!(
             error.iter().all(|text| text.contains("has failed") && !text.contains("more time")),
             "{error:?}"
@@ -385,9 +385,9 @@ fn messages_from_before_the_join_keep_their_order_across_topics_and_with_later_o
     let script = script(&mut cluster, &runs);
     let bodies: Vec<Bytes> = (0..24).map(|number| vec![number; 100_000].into()).collect();
     for body in &bodies[..20] {
-        assert_eq!(cluster.tell(script, Dest::All, part, body.clone()), Ok(0));
+        assert_eq!(cluster.tell(script, Dest::All, part, body.clone()), Ok(1));
     }
-    assert_eq!(cluster.tell(script, Dest::All, done, bodies[20].clone()), Ok(0));
+    assert_eq!(cluster.tell(script, Dest::All, done, bodies[20].clone()), Ok(1));
     run(&mut cluster, ms(2_000));
     for (to, body) in [Dest::All, Dest::Where(&|_| true), Dest::One(id(0))].into_iter().zip(&bodies[21..]) {
         assert_eq!(cluster.tell(script, to, done, body.clone()), Ok(1));
@@ -404,16 +404,13 @@ fn join_warnings(cluster: &mut Cluster<App>, node: NodeId) -> Vec<String> {
 }
 
 #[test]
-fn a_borrowed_condition_before_the_join_selects_no_member_and_says_why() {
+fn a_borrowed_condition_before_the_join_is_refused() {
     let (mut cluster, nodes, runs) = cluster(12, 2);
     let script = script(&mut cluster, &runs);
-    for _ in 0..2 {
-        assert_eq!(cluster.tell(script, Dest::Where(&|_| true), NEWS, body(1)), Ok(0));
-    }
-    assert!(matches!(&join_warnings(&mut cluster, script)[..], [only] if only.contains("`Dest::matching`")));
-    let call = cluster.ask(script, Dest::AnyWhere(&|_| true), ECHO, "call", CallOptions::new());
-    let Some(CallEvent::Error(_, error)) = cluster.app(script).reply(call) else { panic!("no error") };
-    assert_eq!((error.kind(), error.message()), (CallErrorKind::NoHandler, "this member has not joined yet"));
+    assert_eq!(cluster.tell(script, Dest::Where(&|_| true), NEWS, body(1)), Err(SendError::NotJoined));
+    let any = Dest::AnyWhere(&|_| true);
+    let call = cluster.with(script, |app, now| app.talk.ask(now, any, ECHO, body(1), CallOptions::new()));
+    assert_eq!(call, Some(Err(SendError::NotJoined)));
     assert_eq!(leave(&mut cluster, script, None).1, None);
     assert!(cluster.app(nodes[1]).bodies().is_empty());
 }
@@ -436,17 +433,16 @@ fn a_call_that_times_out_before_the_join_names_the_seed() {
 }
 
 #[test]
-fn a_borrowed_condition_before_the_join_warns_if_it_selects_only_the_sender() {
+fn a_borrowed_condition_before_the_join_may_select_the_sender_only_as_one_of_any() {
     let (mut cluster, nodes, runs) = cluster(12, 2);
     let sender = cluster.add(addr(9), |seed, now| member(9, 1, true, &runs, seed, now));
     // A message for any member lacks no receiver, also behind one that waits for the join.
     assert_eq!(cluster.tell(sender, Dest::One(id(1)), NEWS, body(1)), Ok(1));
     assert_eq!(cluster.tell(sender, Dest::AnyWhere(&|_| true), NEWS, body(2)), Ok(1));
     assert!(join_warnings(&mut cluster, sender).is_empty());
-    assert_eq!(cluster.tell(sender, Dest::Where(&|_| true), NEWS, body(3)), Ok(1));
-    assert!(matches!(&join_warnings(&mut cluster, sender)[..], [only] if only.contains("only this member")));
+    assert_eq!(cluster.tell(sender, Dest::Where(&|_| true), NEWS, body(3)), Err(SendError::NotJoined));
     run(&mut cluster, ms(1_000));
-    assert_eq!(cluster.app(sender).bodies(), [body(2), body(3)]);
+    assert_eq!(cluster.app(sender).bodies(), [body(2)]);
     assert_eq!(cluster.app(nodes[1]).bodies(), [body(1)]);
 }
 
@@ -456,7 +452,7 @@ fn a_condition_that_the_member_keeps_waits_for_the_join() {
     let script = script(&mut cluster, &runs);
     let second = id(2);
     let is_second = move |member: &Member<'_>| member.name().id() == second;
-    assert_eq!(cluster.tell(script, Dest::matching(&is_second), NEWS, "all".into()), Ok(0));
+    assert_eq!(cluster.tell(script, Dest::matching(&is_second), NEWS, "all".into()), Ok(1));
     assert_eq!(cluster.tell(script, Dest::any_matching(&is_second), NEWS, "any".into()), Ok(1));
     let calls = [Dest::matching(&is_second), Dest::any_matching(&is_second)]
         .map(|to| cluster.ask(script, to, ECHO, "call", CallOptions::new()));
@@ -467,20 +463,6 @@ fn a_condition_that_the_member_keeps_waits_for_the_join() {
         assert!(matches!(first, CallEvent::Answer { from, .. } if *from == second), "{first:?}");
     }
     assert!(join_warnings(&mut cluster, script).is_empty());
-}
-
-#[test]
-fn a_message_that_is_repeated_before_the_join_arrives_each_time_with_one_warning() {
-    let (mut cluster, nodes, runs) = cluster(12, 2);
-    let script = script(&mut cluster, &runs);
-    for _ in 0..3 {
-        assert_eq!(cluster.tell(script, Dest::All, NEWS, "again".into()), Ok(0));
-    }
-    assert!(
-        matches!(&join_warnings(&mut cluster, script)[..], [only] if only.contains("once for each call"))
-    );
-    assert_eq!(leave(&mut cluster, script, None).1, None);
-    assert_eq!(cluster.app(nodes[1]).bodies(), ["again"; 3]);
 }
 
 #[test]
@@ -594,10 +576,11 @@ fn a_message_from_before_the_join_that_finds_no_owner_is_reported() {
 }
 
 #[test]
-fn a_message_to_all_before_the_join_counts_no_receiver() {
-    let (mut cluster, runs) = (Cluster::new(14), Runs::default());
-    let first = cluster.add(addr(0), |seed, now| member(0, 1, true, &runs, seed, now));
-    assert_eq!(cluster.tell(first, Dest::All, NEWS, body(1)), Ok(0));
+fn a_message_to_all_before_the_join_counts_as_sent_and_is_reported_if_it_finds_no_receiver() {
+    let (mut cluster, _, runs) = cluster(14, 2);
+    let script = script(&mut cluster, &runs);
+    assert_eq!(cluster.tell(script, Dest::All, TopicId::new("unknown", "1"), body(1)), Ok(1));
+    assert_eq!(leave(&mut cluster, script, None).1.map(|error| error.unsent), Some(1));
 }
 
 /// Returns the time until the copies of a member are ready.

@@ -166,7 +166,7 @@ fn a_slow_reader_gets_the_latest_values() {
     }
     run(&mut cluster, ms(1_000));
     let [change] = &changes(&mut cluster, nodes[2], watch)[..] else { panic!("one change") };
-    assert!(change.replaces && change.changes.is_empty(), "{} changes", change.changes.len());
+    assert_eq!(change.changes, [("shard:2".into(), None)], "only the key that the reader has");
 }
 
 #[test]

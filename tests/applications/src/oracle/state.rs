@@ -184,8 +184,13 @@ fn hands_over(facts: &Facts<'_>, write: &Write, flush: &Flush) -> bool {
             };
             let has_holder = history.processes.iter().enumerate().any(keeps);
             // Manual: "departed members' copies exceed `max_departed_bytes` (64 MiB), oldest first"
+            // Manual: "The last member of a cluster that shuts down waits for nobody."
+            let is_present = |other: usize| {
+                other != writer && facts.process(other).started < flushed && facts.ending(other) > flushed
+            };
+            let has_peer = (0..history.processes.len()).any(is_present);
             is_last_run
-                && (has_holder || facts.is_calm() && do_holders_hand_on(facts, writer))
+                && (has_holder || has_peer && facts.is_calm() && do_holders_hand_on(facts, writer))
                 && history.bytes_sent() < DEPARTED_BYTES
         }
     }
