@@ -362,7 +362,7 @@ fn a_node_joins_through_the_member_that_finds_it_and_stays_joined_when_it_gets_f
         let member = Puppet::new("member", 2);
         lab.receive(member, &[member.alive(0)]);
         assert!(matches!(lab.node.join_status(), JoinStatus::Joining { .. }));
-        assert_eq!(lab.connects(), [addr(9), member.addr]);
+        assert_eq!(lab.connects(), [addr(9), addr(2)]);
         lab.serve(member, &[member.alive(0)]);
         assert_eq!(lab.node.join_status(), JoinStatus::Joined);
         if is_named {

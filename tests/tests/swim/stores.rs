@@ -90,12 +90,13 @@ fn watched_key_values_are_objects_that_report_a_replacement() {
     let mut alice = Swim::node("alice", "--plain");
     alice.addr();
     let mut watching = alice.start_command(["store", "watch", "--json"]);
-    for value in ["first", "second"] {
+    for (earlier, value) in ["first", "second"].into_iter().enumerate() {
         let bob = program("bob", &mut alice);
         bob.store_with(StoreConfig::new(), StoreWrite::new().set(value, "1")).expect("room");
-        let change = watching.wait_for_new(value, |change| change["changes"][0]["key"] == value);
+        let change = watching.wait_for_new(value, |change| change["changes"][earlier]["key"] == value);
         assert!(change["replaces"] == true && change["name"] == "bob", "{change}");
-        assert_eq!(change["changes"].as_array().map(Vec::len), Some(1), "{change}");
+        assert_eq!(change["changes"].as_array().map(Vec::len), Some(earlier + 1), "{change}");
+        assert!(earlier == 0 || change["changes"][0]["value"].is_null(), "{change}");
         drop(bob);
         alice.wait_for_next("left", "bob");
     }
