@@ -3,12 +3,12 @@
 use std::future::{Future, pending};
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::pin::{Pin, pin};
-use std::task::Context;
+use std::task::{Context, Poll, Waker};
 use std::time::{Duration, Instant};
 
 use swim_driver::Reactor;
 use tokio::runtime::Handle;
-use tokio::task::yield_now;
+use tokio::task::{coop, yield_now};
 use tokio::time::{Sleep, sleep};
 
 #[cfg(windows)]
@@ -45,6 +45,20 @@ impl Reactor for Tokio {
     fn give_way(cx: &mut Context<'_>) {
         // If the task woke itself, tokio would run it again without checking its sockets.
         let _pending = pin!(yield_now()).poll(cx);
+    }
+
+    fn poll_budget(cx: &mut Context<'_>, _operation: u64) -> Poll<()> {
+        // Dropping the guard returns the unit.
+        coop::poll_proceed(cx).map(drop)
+    }
+
+    fn spend_budget(units: u32) {
+        let mut cx = Context::from_waker(Waker::noop());
+        for _ in (0..units).take_while(|_| coop::has_budget_remaining()) {
+            if let Poll::Ready(unit) = coop::poll_proceed(&mut cx) {
+                unit.made_progress();
+            }
+        }
     }
 
     fn is_shut_down(&self) -> bool {

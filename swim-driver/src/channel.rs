@@ -5,12 +5,13 @@ use std::fmt;
 use std::future::poll_fn;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 
 use futures_core::Stream;
 use swim_core::{Channel, Machine, Membership, Name, Node, SetRegisters};
 
 use crate::Error;
+use crate::budget::id_of;
 use crate::handle::{Handle, Value};
 use crate::lock::Waiter;
 use crate::state::{Shared, Version};
@@ -152,6 +153,13 @@ impl<M: Membership> StateChanges<M> {
         poll_fn(|cx| Pin::new(&mut *self).poll_next(cx)).await
     }
 
+    /// Returns the next write without waiting.
+    #[must_use]
+    pub fn try_next(&mut self) -> Option<ChannelState> {
+        let shared = Arc::clone(&self.shared);
+        self.next_change(shared.lock().machine.node())
+    }
+
     fn poll_change(&mut self, cx: &Context<'_>) -> Poll<Option<ChannelState>> {
         let shared = Arc::clone(&self.shared);
         let mut state = shared.lock();
@@ -217,7 +225,10 @@ impl<M: Membership> Stream for StateChanges<M> {
     type Item = ChannelState;
 
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<ChannelState>> {
-        self.poll_change(cx)
+        ready!(self.shared.budget.poll_available(cx, id_of(&*self)));
+        let change = ready!(self.poll_change(cx));
+        self.shared.budget.spend();
+        Poll::Ready(change)
     }
 }
 

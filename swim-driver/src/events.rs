@@ -6,13 +6,14 @@ use std::future::poll_fn;
 use std::mem;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, PoisonError};
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 
 use futures_core::Stream;
 use swim_core::internal::EventInternals;
 use swim_core::{Entry, Fact, Machine, Membership, Name, Node, Roster};
 use tracing::{debug, info, warn};
 
+use crate::budget::id_of;
 use crate::lock::Waiter;
 use crate::state::{EventSlot, Shared, State, Version};
 
@@ -78,15 +79,17 @@ impl<M: Machine> Stream for Events<M> {
     type Item = M::Event;
 
     fn poll_next(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<M::Event>> {
-        let mut state = self.shared.lock();
-        if let Some(event) = state.take_event() {
-            return Poll::Ready(Some((self.map)(event)));
-        }
-        if state.has_ended() {
-            return Poll::Ready(None);
-        }
-        state.event = EventSlot::Awaited(cx.waker().clone());
-        Poll::Pending
+        self.shared.budget.poll(cx, id_of(&*self), |cx| {
+            let mut state = self.shared.lock();
+            if let Some(event) = state.take_event() {
+                return Poll::Ready(Some((self.map)(event)));
+            }
+            if state.has_ended() {
+                return Poll::Ready(None);
+            }
+            state.event = EventSlot::Awaited(cx.waker().clone());
+            Poll::Pending
+        })
     }
 }
 
@@ -138,6 +141,13 @@ impl<M: Membership> Watch<M> {
 
     /// Like [`next`](Self::next), without a copy for each watch.
     pub(crate) fn poll_shared(&mut self, cx: &mut Context<'_>) -> Poll<Option<Arc<Roster>>> {
+        ready!(self.shared.budget.poll_available(cx, id_of(self)));
+        let members = ready!(self.poll_members(cx));
+        self.shared.budget.spend();
+        Poll::Ready(members)
+    }
+
+    fn poll_members(&mut self, cx: &Context<'_>) -> Poll<Option<Arc<Roster>>> {
         let mut state = self.shared.lock();
         let version = state.machine.node().version();
         match self.seen {
@@ -251,13 +261,13 @@ impl<M: Membership> Stream for Changes<M> {
     type Item = Change;
 
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Change>> {
-        while self.unread.is_empty() {
-            match self.watch.poll_shared(cx) {
-                Poll::Ready(Some(members)) => self.compare(&members),
-                Poll::Ready(None) => return Poll::Ready(None),
-                Poll::Pending => return Poll::Pending,
-            }
+        ready!(self.watch.shared.budget.poll_available(cx, id_of(&*self)));
+        while self.unread.is_empty()
+            && let Some(members) = ready!(self.watch.poll_members(cx))
+        {
+            self.compare(&members);
         }
+        self.watch.shared.budget.spend();
         Poll::Ready(self.unread.pop_front())
     }
 }

@@ -278,6 +278,7 @@ impl<M: Membership> Handle<M> {
             }
         }
 
+        self.shared().budget.proceed().await;
         let waiter = self.owner.shared.lock().watchers.register();
         poll_fn(|cx| {
             let mut state = self.owner.shared.lock();

@@ -52,6 +52,7 @@ mod handle;
 pub mod talk;
 
 mod address;
+mod budget;
 mod builder;
 mod channel;
 mod clock;

@@ -14,6 +14,7 @@ use std::time::{Duration, Instant as StdInstant};
 use socket2::Socket;
 use swim_core::{Instant, Machine};
 
+use crate::budget;
 use crate::clock::Clock;
 use crate::io::{Progress, SourcesVersion};
 use crate::process::Process;
@@ -46,6 +47,19 @@ pub trait Reactor: Send + Sync + 'static {
 
     /// Wakes the task after others have run and the runtime has checked its sockets.
     fn give_way(cx: &mut Context<'_>);
+
+    /// Returns `Pending`, and wakes the task later, if it has [spent](Self::spend_budget) its budget and has to yield.
+    /// `operation` distinguishes the streams and futures that a task polls.
+    ///
+    /// By default, the tasks of a thread share a budget. A runtime that has one for each task implements both functions.
+    fn poll_budget(cx: &mut Context<'_>, operation: u64) -> Poll<()> {
+        budget::poll_on_thread(cx, operation)
+    }
+
+    /// Charges the current task for an item of a stream, or the result of a future. A budget has 128 units.
+    fn spend_budget(units: u32) {
+        budget::spend_on_thread(units);
+    }
 
     /// Returns whether the runtime drops all its tasks, as at the end of `main`.
     fn is_shut_down(&self) -> bool {
@@ -118,6 +132,7 @@ impl<R: Reactor> Runtime for TasksOnly<R> {
 /// Drives a machine in a task of the current runtime. The handles of the machine use the same runtime.
 pub fn drive<R: Reactor, M: Machine<Event: Send> + Send + 'static>(mut driving: Driving<M>) {
     driving.run_on(R::current());
+    driving.shared.budget.set(R::poll_budget, R::spend_budget);
     driving.runtime_id = R::current().runtime_id();
     driving.drivers_in_runtime = driving.runtime_id.map(count_driver);
     let alarm = Alarm::<R>::new(driving.clock());
@@ -146,6 +161,7 @@ pub fn drive_on_thread<R: Reactor, M: Machine<Event: Send> + Send + 'static>(
     block_on: impl FnOnce(Pin<Box<dyn Future<Output = ()> + Send>>) + Send + 'static,
 ) -> io::Result<()> {
     driving.run_on(TasksOnly(R::current()));
+    driving.shared.budget.set(R::poll_budget, R::spend_budget);
     let driver = Box::pin(async {
         // Created here, because the timer belongs to the runtime of the new thread.
         let alarm = Alarm::<R>::new(driving.clock());

@@ -14,6 +14,7 @@ use std::time::Duration;
 use swim_core::{Addr, Instant, Machine, Name, Node, Roster};
 
 use crate::address::OwnAddress;
+use crate::budget::Budget;
 use crate::clock::Time;
 use crate::io::Io;
 use crate::limits::IoStats;
@@ -43,6 +44,7 @@ pub(crate) struct Shared<M: Machine> {
     /// Name of the cluster, if the program set it. The machine only has its hash.
     pub(crate) cluster: OnceLock<String>,
     pub(crate) runtime: OnceLock<Box<dyn Runtime>>,
+    pub(crate) budget: Budget,
     /// Set while the member chooses its own address. Locked before the state.
     pub(crate) address: Mutex<Option<OwnAddress>>,
     /// Number of the current discovery. Earlier ones end.
@@ -224,6 +226,7 @@ impl<M: Machine> Shared<M> {
             local_addr,
             cluster: OnceLock::new(),
             runtime: OnceLock::new(),
+            budget: Budget::default(),
             address: Mutex::default(),
             discovery: AtomicU64::default(),
             state_file_closer: OnceLock::new(),

@@ -59,9 +59,15 @@ impl<M: Machine> Handle<M> {
         let mut sleep = self.sleep(time);
         async move {
             let mut future = pin!(future);
-            poll_fn(|cx| match future.as_mut().poll(cx) {
-                Poll::Ready(value) => Poll::Ready(Ok(value)),
-                Poll::Pending => Pin::new(&mut sleep).poll(cx).map(|()| Err(Elapsed(()))),
+            let mut has_waited = false;
+            poll_fn(|cx| {
+                // Also before the future, because a timer of Tokio is not ready once that has spent the task's budget.
+                let is_late = mem::replace(&mut has_waited, true) && Pin::new(&mut sleep).poll(cx).is_ready();
+                match future.as_mut().poll(cx) {
+                    Poll::Ready(value) => Poll::Ready(Ok(value)),
+                    Poll::Pending if is_late => Poll::Ready(Err(Elapsed(()))),
+                    Poll::Pending => Pin::new(&mut sleep).poll(cx).map(|()| Err(Elapsed(()))),
+                }
             })
             .await
         }

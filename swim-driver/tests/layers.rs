@@ -7,7 +7,7 @@ mod layers;
 const LAYERS: &[&[&str]] = &[
     &["process"],
     &["address", "clock", "key_text", "limits", "lock", "selector", "system"],
-    &["source"],
+    &["budget", "source"],
     &["sockets"],
     &["endpoint", "outbox", "streams"],
     &["io"],

@@ -7,7 +7,6 @@ use std::sync::Arc;
 
 use serde_json::json;
 use serf_rpc::LogLevel;
-use smol::future::poll_once;
 use swim_driver::StateChanges;
 use swim_talk::Talk;
 
@@ -41,7 +40,7 @@ pub(super) fn watch(
             changes = handle.watch_states("");
         }
         let mut batch = Vec::new();
-        add_ready(&mut changes, &mut batch).await;
+        add_ready(&mut changes, &mut batch);
         // The node may have joined by now, and a watch reports no removal from before its start.
         batch.extend(restored.into_iter().filter_map(|channel| {
             let writer = handle.with_node(|node| node.channel_remover(&channel).cloned())?;
@@ -54,16 +53,16 @@ pub(super) fn watch(
             }
             let Some(first) = changes.next().await else { return };
             batch.push(first.into());
-            add_ready(&mut changes, &mut batch).await;
+            add_ready(&mut changes, &mut batch);
         }
     })
     .detach();
 }
 
 /// Adds the changes for which it need not wait.
-async fn add_ready(changes: &mut StateChanges<Talk>, batch: &mut Vec<ChannelChange>) {
+fn add_ready(changes: &mut StateChanges<Talk>, batch: &mut Vec<ChannelChange>) {
     while batch.len() < BATCH_MAX
-        && let Some(Some(next)) = poll_once(changes.next()).await
+        && let Some(next) = changes.try_next()
     {
         batch.push(next.into());
     }

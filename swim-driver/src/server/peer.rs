@@ -61,6 +61,7 @@ impl Peer {
 
     /// Receives the next message of the client. The first one is already there. Cancel safe.
     pub async fn recv<T: Decode>(&mut self) -> Result<T, RecvError> {
+        self.shared().budget.proceed().await;
         let arrival = poll_fn(|cx| self.poll_arrival(cx, None)).await?;
         T::decode(arrival?).map_err(RecvError::Parse)
     }
@@ -69,6 +70,7 @@ impl Peer {
     pub async fn recv_within<T: Decode>(&mut self, time: Duration) -> Result<T, RecvError> {
         // The driver wakes this task, instead of a timer, which would depend on the runtime.
         let until = self.shared().clock.now() + time;
+        self.shared().budget.proceed().await;
         let arrival = poll_fn(|cx| self.poll_arrival(cx, Some(until))).await?;
         T::decode(arrival?).map_err(RecvError::Parse)
     }

@@ -16,6 +16,7 @@ use super::clients::{Arrival, ClientId, Clients, Pushed};
 use super::datagram::{Received, Receiver, allow_long_datagrams};
 use super::peer::{Peer, attend};
 use super::{Options, Stats, Unnamed};
+use crate::budget::Budget;
 use crate::clock::Clock;
 use crate::io::Progress;
 use crate::lock::{DeferredWakes, Guard, Lock, Locked, Waiters};
@@ -53,7 +54,8 @@ pub fn listen(addr: &Addr, options: Options) -> Result<(Server, Serving), BindEr
         end_waiters: Waiters::default(),
         deferred: DeferredWakes::default(),
     };
-    let shared = SharedServer { state: Lock::new(state), clock: Clock::start(), local_addr, options };
+    let budget = Budget::default();
+    let shared = SharedServer { state: Lock::new(state), clock: Clock::start(), budget, local_addr, options };
     let shared = Arc::new(shared);
     let receiver = Receiver::new(&options);
     let serving = Serving { _file: file, socket, receiver, end: ServerEnd(Arc::clone(&shared)) };
@@ -197,6 +199,7 @@ impl Drop for ServerEnd {
 pub(super) struct SharedServer {
     state: Lock<ServerState>,
     pub(super) clock: Clock,
+    pub(super) budget: Budget,
     pub(super) local_addr: Addr,
     options: Options,
 }
@@ -351,6 +354,7 @@ where
     E: Into<Box<dyn Error + Send + Sync>> + 'static,
 {
     let (server, serving) = listen(&addr, options)?;
+    server.0.budget.set(R::poll_budget, R::spend_budget);
     let socket = R::Watched::new(Arc::clone(serving.socket()));
     let socket = socket.map_err(|error| BindError::Datagrams { addr, error })?;
     let handler = Arc::new(handler);

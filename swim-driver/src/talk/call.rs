@@ -10,6 +10,7 @@ use futures_core::Stream;
 use swim_core::{Instant, MemberId};
 use swim_talk::{CallError, CallErrorKind, CallEvent, CallId, Format, Postcard, Talk, TypedCall};
 
+use crate::budget::id_of;
 use crate::handle::Handle;
 use crate::state::Shared;
 
@@ -67,7 +68,7 @@ pub(super) struct OpenCall<A, F> {
     /// `None` if the call has ended or was not started. There is nothing to cancel then.
     call: Option<Started<A, F>>,
     /// Set if the call could not be started.
-    fault: Option<CallError>,
+    fault: Option<(Arc<Shared<Talk>>, CallError)>,
     /// Set if only one member is called, so that its last reply ends the call.
     is_one: bool,
 }
@@ -78,8 +79,16 @@ impl<A, F> OpenCall<A, F> {
     pub(super) fn new(handle: &Handle<Talk>, call: Result<TypedCall<A, F>, CallError>, is_one: bool) -> Self {
         match call {
             Ok(call) => Self { call: Some((Arc::clone(handle.shared()), call)), fault: None, is_one },
-            Err(fault) => Self { call: None, fault: Some(fault), is_one },
+            Err(fault) => Self { call: None, fault: Some((Arc::clone(handle.shared()), fault)), is_one },
         }
+    }
+
+    /// Returns once why the call could not be started. A loop that repeats such a call has to yield, too.
+    fn poll_fault(&mut self, cx: &mut Context<'_>) -> Poll<Option<CallError>> {
+        if let Some((shared, _)) = &self.fault {
+            ready!(shared.budget.poll(cx, id_of(self), |_| Poll::Ready(())));
+        }
+        Poll::Ready(self.fault.take().map(|(_, fault)| fault))
     }
 }
 
@@ -130,7 +139,7 @@ impl<A, F: Format<A>> Call<A, F> {
     /// Polls for the response and the member that sent it.
     pub(super) fn poll_answered(&mut self, cx: &mut Context<'_>) -> Poll<Result<Response<A>, CallError>> {
         let Some((shared, call)) = &self.open.call else {
-            return Poll::Ready(Err(self.open.fault.take().unwrap_or_else(ended)));
+            return self.open.poll_fault(cx).map(|fault| Err(fault.unwrap_or_else(ended)));
         };
         let result = loop {
             let reply =
@@ -166,7 +175,10 @@ impl<A, F: Format<A>> Stream for Responses<A, F> {
 
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         let Some((shared, call)) = &self.open.call else {
-            return Poll::Ready(self.open.fault.take().map(|fault| TypedCallEvent::Error(None, fault)));
+            return self
+                .open
+                .poll_fault(cx)
+                .map(|fault| fault.map(|fault| TypedCallEvent::Error(None, fault)));
         };
         let reply = ready!(shared.poll_reply(call.id(), cx, &|talk, now| talk.next_call_event(now, call)));
         let Some(reply) = reply else {

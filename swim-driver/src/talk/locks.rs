@@ -204,6 +204,7 @@ impl Locks {
 
     async fn acquire(&self, name: &str, deadline: Option<Instant>) -> Result<Lease, LockError> {
         let shared = self.cluster.shared();
+        shared.budget.proceed().await;
         loop {
             let id = shared
                 .while_running(|talk, now| talk.claim_lock(now, name, deadline.map(|at| at.since(now))));

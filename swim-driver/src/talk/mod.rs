@@ -129,6 +129,7 @@ impl Handle<Talk> {
         let body = F::encode_message(value, &mut topic);
         async move {
             let body = body.map_err(SendError::Codec)?;
+            shared.budget.proceed().await;
             trace_message(name, &body);
             let send = |talk: &mut Talk, now| send(talk, now, topic, &full_name, body.clone());
             let sent = poll_fn(|cx| shared.poll_send(cx, &topic, body.len(), send)).await;
@@ -555,6 +556,16 @@ impl Shared<Talk> {
         &self,
         number: u64,
         cx: &mut Context<'_>,
+        next: impl FnOnce(&mut Talk, Instant) -> Option<T>,
+    ) -> Poll<Option<T>> {
+        self.budget.poll(cx, number, |cx| self.poll_machine(number, cx, next))
+    }
+
+    /// Like [`poll_next`](Self::poll_next), whatever the budget of the task.
+    fn poll_machine<T>(
+        &self,
+        number: u64,
+        cx: &Context<'_>,
         next: impl FnOnce(&mut Talk, Instant) -> Option<T>,
     ) -> Poll<Option<T>> {
         let mut state = self.lock();

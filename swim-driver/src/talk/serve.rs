@@ -365,11 +365,11 @@ impl<A, F> PendingRequest<A, F> {
         .await
     }
 
-    fn poll_cancelled(&self, cx: &mut Context<'_>) -> Poll<()> {
+    fn poll_cancelled(&self, cx: &Context<'_>) -> Poll<()> {
         let id = self.request.id();
         self.has_waited.store(true, Ordering::Relaxed);
         let is_over = |talk: &mut Talk, _| (!talk.is_open(id)).then_some(());
-        self.shared.poll_next(id.number(), cx, is_over).map(drop)
+        self.shared.poll_machine(id.number(), cx, is_over).map(drop)
     }
 
     /// Sends the last of several responses.
@@ -417,6 +417,7 @@ impl<A, F: Format<A>> ResponseSender<A, F> {
     /// [`CallError`], if the caller no longer waits or the response cannot be sent. The handler should return then.
     pub async fn send(&mut self, value: &A) -> Result<(), CallError> {
         let body = self.request.encode(value)?;
+        self.shared.budget.proceed().await;
         trace_message("a response", &body);
         let part = RawResponse::Part(body);
         self.shared.answer_when_read(&self.tasks, self.request.id(), &part).await

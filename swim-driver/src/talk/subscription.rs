@@ -122,6 +122,18 @@ pub struct Received<Q> {
     pub value: Result<Q, Loss>,
 }
 
+impl<Q> Received<Q> {
+    fn into_delivery(self) -> TypedDelivery<Q> {
+        let Self { from, topic, topic_name, value, .. } = self;
+        match value {
+            Ok(value) => TypedDelivery::Message { from, topic, topic_name, value },
+            Err(Loss::Missed { count, .. }) => TypedDelivery::Missed { from, topic, topic_name, count },
+            Err(Loss::Unreadable { error, .. }) => TypedDelivery::Unreadable { from, topic_name, error },
+            Err(other) => TypedDelivery::Unreadable { from, topic_name, error: CodecError::new(&other) },
+        }
+    }
+}
+
 impl<Q, F> Subscription<Q, F> {
     pub(super) fn new(handle: &Handle<Talk>, typed: TypedInbox<Q, F>) -> Self {
         Self {
@@ -144,17 +156,26 @@ impl<Q, F: Format<Q>> Subscription<Q, F> {
         poll_fn(|cx| self.poll_with(cx, |received| received)).await
     }
 
-    /// Polls for the next item, and converts it while the machine is not locked.
+    /// Like [`poll_item`](Self::poll_item), but yields once the task has spent its budget.
     #[inline]
     fn poll_with<T>(
         &mut self,
         cx: &mut Context<'_>,
         convert: impl FnOnce(Received<Q>) -> T,
     ) -> Poll<Option<T>> {
+        ready!(self.open.shared.budget.poll_available(cx, self.open.inbox.number()));
+        let item = ready!(self.poll_item(cx, convert));
+        self.open.shared.budget.spend();
+        Poll::Ready(item)
+    }
+
+    /// Polls for the next item, and converts it while the machine is not locked.
+    #[inline]
+    fn poll_item<T>(&mut self, cx: &Context<'_>, convert: impl FnOnce(Received<Q>) -> T) -> Poll<Option<T>> {
         let Self { open: OpenInbox { shared, inbox, .. }, taken, taken_at, typed } = self;
         if taken.is_empty() {
             // After the end of this member nothing is taken, so the result below is `None`.
-            ready!(shared.poll_next(inbox.number(), cx, |talk, now| {
+            ready!(shared.poll_machine(inbox.number(), cx, |talk, now| {
                 *taken_at = now;
                 talk.take_deliveries(now, *inbox, taken);
                 (!taken.is_empty()).then_some(())
@@ -216,7 +237,7 @@ impl<Q, F: Format<Q>> Subscription<Q, F> {
 
     /// Returns the next message without waiting. Returns `None` also after the end of this member.
     pub fn try_next(&mut self) -> Option<TypedDelivery<Q>> {
-        match Pin::new(self).poll_next(&mut Context::from_waker(Waker::noop())) {
+        match self.poll_item(&Context::from_waker(Waker::noop()), Received::into_delivery) {
             Poll::Ready(delivery) => delivery,
             Poll::Pending => None,
         }
@@ -227,12 +248,7 @@ impl<Q, F: Format<Q>> Stream for Subscription<Q, F> {
     type Item = TypedDelivery<Q>;
 
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        self.poll_with(cx, |Received { from, topic, topic_name, value, .. }| match value {
-            Ok(value) => TypedDelivery::Message { from, topic, topic_name, value },
-            Err(Loss::Missed { count, .. }) => TypedDelivery::Missed { from, topic, topic_name, count },
-            Err(Loss::Unreadable { error, .. }) => TypedDelivery::Unreadable { from, topic_name, error },
-            Err(other) => TypedDelivery::Unreadable { from, topic_name, error: CodecError::new(&other) },
-        })
+        self.poll_with(cx, Received::into_delivery)
     }
 }
 

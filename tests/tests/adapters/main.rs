@@ -12,6 +12,8 @@ mod adapters;
 #[cfg(unix)]
 mod bindings;
 mod conformance;
+#[cfg(unix)]
+mod cooperation;
 mod ipv6;
 mod log;
 #[cfg(unix)]
@@ -39,5 +41,7 @@ fn main() {
     trials.extend(server::trials());
     #[cfg(unix)]
     trials.extend(messages::trials().into_iter().chain(toys::trials()).chain(bindings::trials()));
+    #[cfg(unix)]
+    trials.extend(cooperation::trials());
     tests::run(trials).exit();
 }
