@@ -44,7 +44,6 @@
 use std::error::Error;
 use std::future::ready;
 use std::io;
-use std::iter;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -125,9 +124,10 @@ where
                     .spawn_scoped(scope, move || call(peer));
             }
             let Some(deadline) = serving.settle(waiter.waker()) else { return };
-            if progress == Progress::Drained {
-                let socket = (serving.socket().as_fd(), PollFlags::IN);
-                waiter.wait(deadline, serving.clock(), iter::once(socket));
+            let is_paused = serving.is_paused();
+            if progress == Progress::Drained || is_paused {
+                let socket = (!is_paused).then(|| (serving.socket().as_fd(), PollFlags::IN));
+                waiter.wait(deadline, serving.clock(), socket.into_iter());
             }
         }
     });

@@ -26,6 +26,8 @@ pub(super) struct Clients {
     queued_bytes: usize,
     /// The client that was last checked for a closed socket.
     last_checked: Option<ClientId>,
+    /// Set if a new client has waited for room in vain, until one is admitted.
+    is_stalled: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -40,6 +42,9 @@ pub(super) type Arrival = Result<Datagram, RecvError>;
 
 struct Client {
     queue: VecDeque<Arrival>,
+    queued_bytes: usize,
+    /// Set if a datagram has waited for room in vain, until one is queued.
+    is_stalled: bool,
     handler: Handler,
     /// Set if its socket was closed, so that nothing follows the queued datagrams.
     is_closed: bool,
@@ -69,23 +74,28 @@ impl Clients {
     /// Queues a datagram.
     pub(super) fn push(&mut self, client: ClientId, arrival: Arrival, options: &Options) -> Pushed {
         let bytes = length(&arrival);
-        if self.queued_bytes + bytes > options.queued_bytes {
-            return Pushed::QueueFull;
-        }
-        let Some(state) = self.table.get_mut(&client) else {
-            if self.table.len() >= options.clients {
-                return Pushed::ClientsFull;
-            }
-            self.queued_bytes += bytes;
-            self.due.push_back(client.clone());
-            let queue = VecDeque::from([arrival]);
-            self.table.insert(client, Client { queue, handler: Handler::Due, is_closed: false });
-            return Pushed::Queued;
-        };
-        if state.queue.len() >= options.queue {
-            return Pushed::QueueFull;
+        if let Some(refusal) = self.refusal(&client, bytes, options) {
+            return refusal;
         }
         self.queued_bytes += bytes;
+        let Some(state) = self.table.get_mut(&client) else {
+            self.is_stalled = false;
+            self.due.push_back(client.clone());
+            let queue = VecDeque::from([arrival]);
+            self.table.insert(
+                client,
+                Client {
+                    queue,
+                    queued_bytes: bytes,
+                    is_stalled: false,
+                    handler: Handler::Due,
+                    is_closed: false,
+                },
+            );
+            return Pushed::Queued;
+        };
+        state.queued_bytes += bytes;
+        state.is_stalled = false;
         state.queue.push_back(arrival);
         state.is_closed = false;
         match mem::replace(&mut state.handler, Handler::Busy) {
@@ -97,6 +107,38 @@ impl Clients {
                 state.handler = due_or_busy;
                 Pushed::Queued
             }
+        }
+    }
+
+    /// Returns why a datagram with this number of bytes does not fit, if it does not.
+    fn refusal(&self, client: &ClientId, bytes: usize, options: &Options) -> Option<Pushed> {
+        let known = self.table.get(client);
+        // The client's own bytes count twice, so that it leaves room for the others.
+        let own_bytes = known.map_or(0, |client| client.queued_bytes);
+        match known {
+            _ if self.queued_bytes + own_bytes + bytes > options.queued_bytes => Some(Pushed::QueueFull),
+            Some(client) if client.queue.len() >= options.queue => Some(Pushed::QueueFull),
+            None if self.table.len() >= options.clients => Some(Pushed::ClientsFull),
+            _ => None,
+        }
+    }
+
+    /// Returns whether a datagram does not fit yet, and handlers are expected to make room.
+    pub(super) fn should_wait(&self, client: &ClientId, arrival: &Arrival, options: &Options) -> bool {
+        let is_stalled = self.table.get(client).map_or(self.is_stalled, |client| client.is_stalled);
+        match self.refusal(client, length(arrival), options) {
+            // The handlers of named clients may wait for more datagrams, and would not return while none is read.
+            Some(Pushed::ClientsFull) => !is_stalled && matches!(client, ClientId::Unnamed(_)),
+            Some(_) => !is_stalled,
+            None => false,
+        }
+    }
+
+    /// Lets no datagram of a client wait, until one fits again.
+    pub(super) fn mark_stalled(&mut self, client: &ClientId) {
+        match self.table.get_mut(client) {
+            Some(client) => client.is_stalled = true,
+            None => self.is_stalled = true,
         }
     }
 
@@ -113,7 +155,9 @@ impl Clients {
 
     /// Removes and returns the first datagram in the queue of a client.
     pub(super) fn pop(&mut self, client: &ClientId) -> Option<Arrival> {
-        let arrival = self.table.get_mut(client)?.queue.pop_front()?;
+        let client = self.table.get_mut(client)?;
+        let arrival = client.queue.pop_front()?;
+        client.queued_bytes -= length(&arrival);
         self.queued_bytes -= length(&arrival);
         Some(arrival)
     }
@@ -203,6 +247,7 @@ impl Clients {
         self.table.retain(|_, client| !matches!(client.handler, Handler::Due));
         for client in self.table.values_mut() {
             client.queue.clear();
+            client.queued_bytes = 0;
             deferred.wake(client.stop_waiting());
         }
     }
@@ -281,7 +326,8 @@ mod tests {
         assert!(matches!(push(b"c", 0), Pushed::ClientsFull));
         assert_eq!(clients.start_next(), Some(id(b"a")));
         assert_eq!(clients.pop(&id(b"a")).unwrap().unwrap().bytes.len(), 4);
-        assert!(matches!(clients.push(id(b"a"), bytes(4), &SMALL()), Pushed::Queued));
+        assert!(matches!(clients.push(id(b"a"), bytes(4), &SMALL()), Pushed::QueueFull), "its share");
+        assert!(matches!(clients.push(id(b"a"), bytes(3), &SMALL()), Pushed::Queued));
     }
 
     #[test]
@@ -395,6 +441,7 @@ mod tests {
                     Step::Arrive { client, bytes } => {
                         let bytes = vec![number.to_le_bytes()[0]; bytes];
                         let waiting: usize = queues.values().flatten().map(Vec::len).sum();
+                        let own: usize = queues.get(&client).into_iter().flatten().map(Vec::len).sum();
                         let arrival = Ok(Datagram::new(bytes.clone()));
                         let admitted = match clients.push(id(&[client]), arrival, &options) {
                             Pushed::Queued | Pushed::Awaited(_) => true,
@@ -404,7 +451,7 @@ mod tests {
                             Some(queue) => queue.len() < 3,
                             None => queues.len() < 3,
                         };
-                        prop_assert_eq!(admitted, has_room && waiting + bytes.len() <= 20);
+                        prop_assert_eq!(admitted, has_room && waiting + own + bytes.len() <= 20);
                         if admitted {
                             queues.entry(client).or_default().push_back(bytes);
                         }

@@ -20,12 +20,18 @@
 //!
 //! # Limits
 //!
-//! [`Options`] limit the number of clients, their queues, and the total length of all queues. What exceeds a limit is
-//! dropped and counted in [`Stats`]. Sending never waits: [`SendError::Full`] means that a receiver is too slow.
+//! [`Options`] limit the number of clients, their queues, and the total length of all queues. Clients above the limit are
+//! rejected. Over UDP, a datagram for a full queue is dropped. [`Stats`] count both.
 //!
-//! On Linux, unread responses over Unix sockets fill the server's send buffer, 208 KiB by default. One client that stops
-//! reading can therefore cause `Full` for all clients, until it reads or closes its socket. Raise `SO_SNDBUF` with
-//! [`Server::with_socket`] to make that rarer.
+//! Over a Unix socket, the server stops reading while a queue is full. The system then makes senders wait, or returns
+//! [`SendError::Full`] to them. That delays all clients, because they share the socket. So if the handler makes no room within
+//! 1 s, the server logs a warning, and drops that client's datagrams until there is room again.
+//!
+//! Sending never waits: [`SendError::Full`] means that a receiver is too slow.
+//!
+//! On Linux, unread responses over Unix sockets count against the server's send buffer. Once a quarter of it is in use, each
+//! client gets at most another eighth until it has read all. Clients that stop reading can still cause `Full` for the others if
+//! there are about six of them, or if `sock_diag(7)` does not show their sockets, as in another network namespace.
 //!
 //! Clients whose Unix sockets were closed make room for others. Over UDP, a server cannot detect that, and source
 //! addresses can be forged. A handler should therefore use [`recv_within`](Peer::recv_within) and return after a
@@ -66,7 +72,7 @@
 //!     if the socket is ready: serving.receive();
 //!     while let Some(peer) = serving.next_peer() { start a task or thread with attend(peer, handler) }
 //!     let Some(deadline) = serving.settle(waker) else { break };
-//!     wait for the deadline, the waker and the socket
+//!     wait for the deadline, the waker and, unless serving.is_paused(), the socket
 //! }
 //! ```
 
@@ -74,6 +80,8 @@ mod clients;
 mod connection;
 mod datagram;
 mod peer;
+#[cfg(target_os = "linux")]
+mod send_buffer;
 mod serving;
 
 pub use self::connection::{Client, Connection};
@@ -90,7 +98,7 @@ const DATAGRAM_LIMIT_MAX: usize = 16 << 20;
 /// some for itself.
 const DESCRIPTOR_BYTES: usize = 64 << 10;
 
-/// Options of a server. What exceeds a limit is dropped and counted in [`Stats`]. A value out of range results in an
+/// Options of a server, which set its [limits](self#limits). A value out of range results in an
 /// [`OptionsError`] before the socket is bound.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Options {
@@ -105,7 +113,7 @@ pub struct Options {
     pub queue: usize,
     /// Maximum length of all queued datagrams, in bytes. At least the length of one datagram with all its descriptors.
     ///
-    /// A descriptor counts as 64 KiB, so the default allows 256 of them.
+    /// A descriptor counts as 64 KiB, so the default allows 256 of them. A client gets at most half of what the others leave.
     pub queued_bytes: usize,
     /// Maximum length of a datagram, in bytes: 1 to 16 MiB. A longer one results in
     /// [`RecvError::TooLong`].
@@ -130,13 +138,13 @@ pub enum Unnamed {
 }
 
 impl Default for Options {
-    /// 1024 clients, 16 datagrams for each and 16 MiB in total; datagrams of 64 KiB without descriptors and
+    /// 1024 clients, 1024 datagrams for each and 16 MiB in total; datagrams of 64 KiB without descriptors and
     /// credentials; unnamed senders are ignored.
     fn default() -> Self {
         Self {
             mode: None,
             clients: 1024,
-            queue: 16,
+            queue: 1024,
             queued_bytes: 16 << 20,
             datagram_limit: 64 << 10,
             descriptors: 0,

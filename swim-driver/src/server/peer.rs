@@ -114,7 +114,7 @@ impl Peer {
     ) -> Poll<Result<Arrival, RecvError>> {
         let served = &*self.served;
         let mut state = served.shared.lock();
-        if let Some(arrival) = state.clients.pop(&served.client) {
+        if let Some(arrival) = state.pop(&served.client) {
             self.has_received = true;
             return Poll::Ready(Ok(arrival));
         }
@@ -141,7 +141,7 @@ impl Drop for Peer {
             return;
         }
         let mut state = self.shared().lock();
-        let refused = state.clients.pop(&self.served.client);
+        let refused = state.pop(&self.served.client);
         state.stats.refused += u64::from(refused.is_some());
         drop(state);
         drop(refused); // closes descriptors, which may take time
@@ -155,11 +155,17 @@ impl Sender {
         Some(Self { shared: Arc::clone(shared), addr: addr.clone(), to })
     }
 
-    /// Sends immediately, or fails. [`SendError::Full`] means that this client is too slow, or
-    /// [another one](super#limits).
+    /// Sends immediately, or fails. [`SendError::Full`] means that this client is [too slow](super#limits).
     pub fn send(&self, body: impl Encode) -> Result<(), SendError> {
         let datagram = body.encode().map_err(SendError::Encode)?;
         let socket = self.shared.socket().ok_or(SendError::Closed)?;
+        #[cfg(target_os = "linux")]
+        if let Some(buffer) = &self.shared.send_buffer {
+            let mut buffer = buffer.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
+            if !buffer.admit(&socket, &self.addr, datagram.bytes.len()) {
+                return Err(SendError::Full);
+            }
+        }
         Ok(datagram::send(&socket, Some(&self.to), &datagram)?)
     }
 

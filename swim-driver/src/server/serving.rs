@@ -5,7 +5,10 @@ use std::fmt;
 use std::future::{Future, poll_fn};
 use std::pin::Pin;
 use std::sync::Arc;
+#[cfg(target_os = "linux")]
+use std::sync::Mutex;
 use std::task::{Context, Poll, Waker};
+use std::time::Duration;
 
 use rustix::fd::{AsFd, BorrowedFd};
 use socket2::Socket;
@@ -15,6 +18,8 @@ use tracing::warn;
 use super::clients::{Arrival, ClientId, Clients, Pushed};
 use super::datagram::{Received, Receiver, allow_long_datagrams};
 use super::peer::{Peer, attend};
+#[cfg(target_os = "linux")]
+use super::send_buffer::SendBuffer;
 use super::{Options, Stats, Unnamed};
 use crate::budget::Budget;
 use crate::clock::Clock;
@@ -26,6 +31,8 @@ use crate::system::{self, SocketFile};
 
 /// Datagrams received before other tasks get their turn.
 const DATAGRAMS_AT_ONCE: usize = 32;
+/// Maximum time for which a datagram waits for room in its queue. No client is served meanwhile.
+const HOLD_TIME: Duration = Duration::from_secs(1);
 
 /// Binds a server, which then has to be driven. Datagrams that arrive in the meantime are queued by the system.
 ///
@@ -45,6 +52,7 @@ pub fn listen(addr: &Addr, options: Options) -> Result<(Server, Serving), BindEr
     let socket = Arc::new(socket);
     let state = ServerState {
         clients: Clients::default(),
+        held: None,
         stats: Stats::default(),
         phase: ServerPhase::Running {
             socket: Arc::clone(&socket),
@@ -54,9 +62,15 @@ pub fn listen(addr: &Addr, options: Options) -> Result<(Server, Serving), BindEr
         end_waiters: Waiters::default(),
         deferred: DeferredWakes::default(),
     };
-    let budget = Budget::default();
-    let shared = SharedServer { state: Lock::new(state), clock: Clock::start(), budget, local_addr, options };
-    let shared = Arc::new(shared);
+    let shared = Arc::new(SharedServer {
+        state: Lock::new(state),
+        clock: Clock::start(),
+        budget: Budget::default(),
+        #[cfg(target_os = "linux")]
+        send_buffer: local_addr.as_ip().is_none().then(|| Mutex::new(SendBuffer::new(&socket))),
+        local_addr,
+        options,
+    });
     let receiver = Receiver::new(&options);
     let serving = Serving { _file: file, socket, receiver, end: ServerEnd(Arc::clone(&shared)) };
     Ok((Server(shared), serving))
@@ -149,9 +163,18 @@ impl Serving {
         self.end.0.clock
     }
 
+    /// Returns whether a queue is full, so that nothing is received. The adapter does not wait for the socket then.
+    #[must_use]
+    pub fn is_paused(&self) -> bool {
+        self.end.0.lock().held.is_some()
+    }
+
     /// Receives datagrams, up to a limit, and queues them for the handlers of their senders.
     pub fn receive(&mut self) -> Progress {
         for _ in 0..DATAGRAMS_AT_ONCE {
+            if self.is_paused() {
+                break;
+            }
             let received = self.receiver.receive(&self.socket);
             if !self.end.0.handle_received(received) {
                 return Progress::Drained;
@@ -167,16 +190,23 @@ impl Serving {
         Some(Peer::new(&self.end.0, client))
     }
 
-    /// Wakes the handlers whose timeouts have expired. Returns when the next turn is due, or `None` if the server has
-    /// ended. `waker` is woken if it is due earlier.
+    /// Wakes the handlers whose timeouts have expired, and ends a [pause](Self::is_paused). Returns when the next turn is
+    /// due, or `None` if the server has ended. `waker` is woken if it is due earlier.
     #[must_use]
     pub fn settle(&self, waker: &Waker) -> Option<Instant> {
         const NEVER: Instant = Instant::from_nanos(u64::MAX);
-        let mut state = self.end.0.lock();
-        let ServerState { clients, phase, deferred, .. } = &mut *state;
         let now = self.end.0.clock.now();
+        let has_resumed = self.end.0.release_held(now);
+        let mut state = self.end.0.lock();
+        let ServerState { clients, held, phase, deferred, .. } = &mut *state;
         clients.expire(now, deferred);
-        let deadline = if clients.has_due() { now } else { clients.next_deadline().unwrap_or(NEVER) };
+        let deadline = match held {
+            _ if has_resumed || clients.has_due() => now,
+            // A handler has made room since the attempt above.
+            Some(held) if !clients.should_wait(&held.client, &held.arrival, &self.end.0.options) => now,
+            Some(held) => clients.next_deadline().unwrap_or(NEVER).min(held.until),
+            None => clients.next_deadline().unwrap_or(NEVER),
+        };
         let ServerPhase::Running { driver, sleeps_until, .. } = phase else { return None };
         *sleeps_until = deadline;
         deferred.store_waker(driver, waker);
@@ -200,17 +230,28 @@ pub(super) struct SharedServer {
     state: Lock<ServerState>,
     pub(super) clock: Clock,
     pub(super) budget: Budget,
+    /// Set for a Unix socket.
+    #[cfg(target_os = "linux")]
+    pub(super) send_buffer: Option<Mutex<SendBuffer>>,
     pub(super) local_addr: Addr,
     options: Options,
 }
 
 pub(super) struct ServerState {
     pub(super) clients: Clients,
+    held: Option<Held>,
     pub(super) stats: Stats,
     phase: ServerPhase,
     /// Tasks that wait until the server is finished.
     end_waiters: Waiters<()>,
     pub(super) deferred: DeferredWakes,
+}
+
+/// A datagram from a Unix socket that waits for room. Later ones stay in the socket, which makes their senders wait.
+struct Held {
+    client: ClientId,
+    arrival: Arrival,
+    until: Instant,
 }
 
 enum ServerPhase {
@@ -240,6 +281,26 @@ impl SharedServer {
         }
     }
 
+    /// Queues the datagram that waits, or drops it if its time is over. Returns whether it has done either.
+    fn release_held(&self, now: Instant) -> bool {
+        let mut state = self.lock();
+        let Some(held) = &state.held else { return false };
+        let is_full = state.clients.should_wait(&held.client, &held.arrival, &self.options);
+        let Some(Held { client, arrival, .. }) = state.held.take_if(|held| !is_full || held.until <= now)
+        else {
+            return false;
+        };
+        if is_full {
+            state.clients.mark_stalled(&client);
+        }
+        state.push(client.clone(), arrival, &self.options);
+        drop(state);
+        if is_full {
+            warn!(server = ?self.local_addr, ?client, "dropping datagrams: their queue has been full for {HOLD_TIME:?}");
+        }
+        true
+    }
+
     /// Returns whether there may be more to receive.
     fn handle_received(&self, received: Received) -> bool {
         let mut state = self.lock();
@@ -251,7 +312,7 @@ impl SharedServer {
                 state.stats.received += 1;
                 state.stats.descriptors_cut += u64::from(descriptors_cut);
                 let needs_warning = from.is_none() && self.options.unnamed == Unnamed::Warn;
-                state.push(from, datagram, &self.options);
+                state.accept(from, datagram, self);
                 drop(state);
                 if needs_warning {
                     warn!(server = ?self.local_addr, "a datagram was dropped because its sender has no name");
@@ -278,7 +339,8 @@ impl Locked for ServerState {
 }
 
 impl ServerState {
-    fn push(&mut self, from: Option<Addr>, arrival: Arrival, options: &Options) {
+    fn accept(&mut self, from: Option<Addr>, arrival: Arrival, server: &SharedServer) {
+        let options = &server.options;
         let client = match (from, options.unnamed) {
             (Some(addr), _) => ClientId::Named(addr),
             (None, Unnamed::Handle) => ClientId::Unnamed(self.stats.received),
@@ -288,6 +350,15 @@ impl ServerState {
             }
         };
         self.clients.make_room_for(&client, options, &mut self.deferred);
+        // UDP makes no sender wait. The system would drop the datagrams of all clients, and without a count.
+        if server.local_addr.as_ip().is_none() && self.clients.should_wait(&client, &arrival, options) {
+            self.held = Some(Held { client, arrival, until: server.clock.now() + HOLD_TIME });
+        } else {
+            self.push(client, arrival, options);
+        }
+    }
+
+    fn push(&mut self, client: ClientId, arrival: Arrival, options: &Options) {
         match self.clients.push(client, arrival, options) {
             Pushed::Queued => {}
             Pushed::Awaited(waker) => self.deferred.wake([waker]),
@@ -309,10 +380,19 @@ impl ServerState {
         }
     }
 
+    /// Removes and returns the first datagram in the queue of a client.
+    pub(super) fn pop(&mut self, client: &ClientId) -> Option<Arrival> {
+        let arrival = self.clients.pop(client)?;
+        if self.held.is_some() {
+            self.wake_driver_by(Instant::ZERO);
+        }
+        Some(arrival)
+    }
+
     /// Called when a handler has returned.
     pub(super) fn finish_handler(&mut self, client: &ClientId) {
         self.clients.finish(client, &mut self.deferred);
-        if self.clients.has_due() {
+        if self.clients.has_due() || self.held.is_some() {
             self.wake_driver_by(Instant::ZERO);
         }
         self.wake_if_finished();
@@ -323,6 +403,7 @@ impl ServerState {
         let ServerPhase::Running { driver, .. } = &mut self.phase else { return };
         self.deferred.wake(driver.take());
         self.phase = ServerPhase::Ended;
+        self.held = None;
         self.clients.close_all(&mut self.deferred);
     }
 
@@ -381,7 +462,9 @@ impl<R: Reactor, S: Fn(Peer) + Unpin> Future for ServerDriver<R, S> {
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
         let Self { start_handler, socket, alarm, serving } = &mut *self;
-        let progress = socket.read(cx, || serving.receive()).unwrap_or_else(|_| {
+        let progress =
+            if serving.is_paused() { Ok(Progress::Drained) } else { socket.read(cx, || serving.receive()) };
+        let progress = progress.unwrap_or_else(|_| {
             serving.fail();
             Progress::Drained
         });

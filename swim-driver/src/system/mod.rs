@@ -1,11 +1,15 @@
 //! Differences between operating systems. The rest of this crate is the same on all of them.
 
 pub(crate) mod files;
+#[cfg(all(feature = "server", target_os = "linux"))]
+mod sock_diag;
 #[cfg(unix)]
 mod unix;
 #[cfg(windows)]
 mod windows;
 
+#[cfg(all(feature = "server", target_os = "linux"))]
+pub(crate) use sock_diag::sockets_with_unread_datagrams;
 #[cfg(unix)]
 pub(crate) use unix::*;
 #[cfg(windows)]

@@ -31,7 +31,7 @@ pub(crate) const BEHAVIOURS: &[(&str, super::Behaviour)] = list![
     a_client_keeps_working_after_its_server_restarts,
 ];
 
-/// E07, with a bound.
+/// E07, with a bound. Over a Unix socket, the server first waits for the handler.
 fn a_full_queue_drops_and_counts(world: &World) {
     let (gate, passage) = gate();
     let options = Options { queue: 3, ..Options::default() };

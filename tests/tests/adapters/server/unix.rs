@@ -8,6 +8,7 @@ use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::time::Duration;
 
+use smol::Timer;
 use smol::channel::unbounded;
 use swim_core::Addr;
 use swim_driver::BindError;
@@ -29,6 +30,8 @@ pub(crate) const BEHAVIOURS: &[(&str, super::Behaviour)] = list![
     only_the_server_can_send_to_a_client,
     a_client_accepts_no_datagrams_of_a_server_that_replaces_its_own,
     clients_that_have_ended_make_room_for_others,
+    a_burst_is_handled_whole_whatever_the_length_of_the_queue,
+    a_client_that_reads_no_response_silences_no_other,
 ];
 
 /// Behaviours of sockets with a file.
@@ -245,6 +248,59 @@ fn clients_that_have_ended_make_room_for_others(world: &World) {
     }
     assert_eq!(silent.ask(b"second"), [2]);
     assert_eq!(server.stats().handlers_failed, 0);
+}
+
+fn a_burst_is_handled_whole_whatever_the_length_of_the_queue(world: &World) {
+    const BURST: u8 = 100;
+    for options in [Options::default(), Options { queue: 2, ..Options::default() }] {
+        let server = world.serve_with(options, async |mut peer: Peer| {
+            let mut handled = Vec::new();
+            while handled.last() != Some(&BURST) {
+                handled.extend(peer.recv::<Vec<u8>>().await?);
+                Timer::after(Duration::from_millis(1)).await;
+            }
+            Ok(peer.send(handled)?)
+        });
+        let mut client = world.client(&server);
+        for number in 1..=BURST {
+            client.send(&[number]);
+        }
+        eventually(|| server.stats().received == u64::from(BURST));
+        assert_eq!(server.stats().queues_full, 0);
+        assert_eq!(client.recv::<Vec<u8>>(), Vec::from_iter(1..=BURST));
+    }
+}
+
+fn a_client_that_reads_no_response_silences_no_other(world: &World) {
+    const RESPONSE: &[u8] = &[7; 10_000];
+    let (report, reports) = unbounded();
+    let server = world.serve(move |mut peer: Peer| {
+        let report = report.clone();
+        async move {
+            loop {
+                let limit = if peer.recv::<Vec<u8>>().await? == b"flood" { usize::MAX } else { 1 };
+                let sent = (0..limit).take_while(|_| peer.send(RESPONSE).is_ok()).count();
+                report.send(sent).await?;
+            }
+        }
+    });
+    let sent = || with_timeout(reports.recv()).expect("the handler runs");
+    let (mut deaf, mut other) = (world.client(&server), world.client(&server));
+    deaf.send(b"flood");
+    let unread = sent();
+    // In all, more than the send buffer holds.
+    for _ in 0..300 {
+        other.send(b"one");
+        assert_eq!(sent(), 1);
+        assert_eq!(other.recv::<Vec<u8>>(), RESPONSE);
+    }
+    deaf.send(b"one");
+    assert_eq!(sent(), 0);
+    for _ in 0..unread {
+        deaf.recv::<Vec<u8>>();
+    }
+    deaf.send(b"one");
+    assert_eq!(sent(), 1, "a client that reads again is served again");
 }
 
 /// E03.
