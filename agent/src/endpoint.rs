@@ -54,6 +54,7 @@ pub(crate) fn parse_host(text: &str, port: u16) -> Result<Host, String> {
     let host = Host::parse(text, Some(port)).map_err(|error| match error {
         InvalidEndpoint::Brackets => "write the IPv6 address in brackets: [::1]:7001".into(),
         InvalidEndpoint::Port => "the largest port is 65535".into(),
+        InvalidEndpoint::Numbers => error.to_string(),
         // Only an item of an array gets here with a comma.
         _ if text.contains(',') => r#"give each host its own item, as in ["a", "b"]"#.into(),
         _ if text.starts_with(['/', '@']) && cfg!(unix) => UNIX_EXPECTED.into(),

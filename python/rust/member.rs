@@ -1,6 +1,6 @@
 //! A running member: its registers, the other members, bans, and leaving.
 
-use std::net::{SocketAddr, ToSocketAddrs as _};
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,7 +12,7 @@ use adapter_std::{Addr, Ban, Config, Event, Fact, Identity, Key, Keyring, Name, 
 use pyo3::exceptions::PyValueError;
 use pyo3::prelude::*;
 use pyo3::types::PyBytes;
-use swim_driver::{ChannelState, Handle, Membership as _, needs_operator};
+use swim_driver::{ChannelState, Handle, HostPort, Membership as _, needs_operator};
 use swim_talk::is_reserved;
 
 use crate::error::{error, register};
@@ -158,9 +158,9 @@ impl Member {
     fn join(&self, py: Python<'_>, places: Vec<String>) -> PyResult<()> {
         let mut addrs = Vec::new();
         for place in &places {
-            let found = py.detach(|| place.to_socket_addrs());
-            addrs
-                .extend(found.map_err(|why| PyValueError::new_err(format!("cannot join {place:?}: {why}")))?);
+            let refused = |why: String| PyValueError::new_err(format!("cannot join {place:?}: {why}"));
+            let host = HostPort::parse(place, None).map_err(|why| refused(why.to_string()))?;
+            addrs.extend(py.detach(|| host.resolve()).map_err(|why| refused(why.to_string()))?);
         }
         self.handle.get()?.join(&addrs);
         Ok(())

@@ -2,17 +2,20 @@
 //!
 //! The routing table only proposes. A member keeps its address until that is gone or the others fail to reach it. It
 //! then takes one through which they answer, and returns when they answer through the former one again.
+//!
+//! Until a member on another host has answered through it, the address is a guess, and weaker evidence replaces it: the
+//! seeds list another address of this host, or probes fail although the other family has carried a join.
 
 use std::mem;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
-use swim_core::{Addr, DropReason, Instant, Member, Node, Record, Snapshot};
+use swim_core::{Addr, DropReason, Incarnation, Instant, Member, Node, Record, Snapshot, State};
 
 /// Addresses reserved for documentation, which no network uses: the route to them is the default route.
 const INTERNET: [IpAddr; 2] =
     [IpAddr::V4(Ipv4Addr::new(198, 51, 100, 1)), IpAddr::V6(Ipv6Addr::new(0x2001, 0xdb8, 0, 0, 0, 0, 0, 1))];
 /// Debian maps the host name to this address, so a list of all hosts by name contains it.
-const DEBIAN_HOST: Ipv4Addr = Ipv4Addr::new(127, 0, 1, 1);
+pub(crate) const DEBIAN_HOST: Ipv4Addr = Ipv4Addr::new(127, 0, 1, 1);
 /// Maximum number of addresses to return to. A laptop gets a new one in each network.
 const FORMER_MAX: usize = 8;
 /// Maximum number of members of a saved state whose routes are looked up. Each takes a socket.
@@ -45,6 +48,10 @@ pub struct Evidence {
     pub has_remote_members: bool,
     /// Set if another member advertises the same address, and datagrams to it have come back to this node.
     pub leads_back: bool,
+    /// Set if this node was suspected, or a member with an address of the same family is. Only collected for a guess.
+    pub has_failed_probes: bool,
+    /// The seed that has responded to the join. Only collected after failed probes.
+    pub joined_through: Option<IpAddr>,
 }
 
 /// The address that a member has chosen.
@@ -52,6 +59,8 @@ pub struct Evidence {
 pub struct OwnAddress {
     bound: SocketAddr,
     ip: IpAddr,
+    /// Set until another host has responded through an address of this member.
+    is_guess: bool,
     /// Addresses that were given up because they were gone, the oldest first. One that failed is not among them.
     former: Vec<IpAddr>,
     /// The ack that was evaluated last.
@@ -67,7 +76,16 @@ impl OwnAddress {
     /// Starts with the address that the member advertises now.
     #[must_use]
     pub fn new(bound: SocketAddr, ip: IpAddr, seeds: Vec<SocketAddr>) -> Self {
-        Self { bound, ip, former: Vec::new(), last_ack: None, last_source: None, earlier: None, seeds }
+        Self {
+            bound,
+            ip,
+            is_guess: true,
+            former: Vec::new(),
+            last_ack: None,
+            last_source: None,
+            earlier: None,
+            seeds,
+        }
     }
 
     /// Collects the observations of a node.
@@ -79,8 +97,19 @@ impl OwnAddress {
         let own = node.local().addr();
         let leads_back = node.stats().dropped_from(DropReason::LoopedBack) == Some(&own)
             && node.members().skip(1).any(|member| member.addr() == own);
+        let has_failed = |member: Member<'_>| {
+            matches!(member.state(), State::Suspect | State::Dead)
+                && ip(member).is_some_and(|ip| ip.is_ipv4() == self.ip.is_ipv4())
+        };
+        let has_failed_probes = self.is_guess
+            && (node.local().incarnation() != Incarnation::default()
+                || node.members().chain(node.departed()).any(has_failed));
+        let has_responded = |seed: &&SocketAddr| node.joined_through(&(**seed).into()) == Some(Ok(()));
+        let seed = if has_failed_probes { self.seeds.iter().find(has_responded) } else { None };
         Evidence {
             own,
+            has_failed_probes,
+            joined_through: seed.map(|seed| seed.ip().to_canonical()),
             leads_back,
             is_unreachable: node.is_unreachable(),
             last_ack: node.last_ack().and_then(|(member, time)| Some((ip(member)?, time))),
@@ -89,8 +118,8 @@ impl OwnAddress {
         }
     }
 
-    /// Replaces the seeds with the result of a lookup. Returns the address to advertise from now on, if the current one is gone
-    /// and they list another one of this host. No member can answer through that if all hosts have moved at once.
+    /// Replaces the seeds with the result of a lookup. Returns the address to advertise from now on, if they list another one of this
+    /// host, and the current one is gone or a guess. No member can answer through that if all hosts have moved at once.
     pub fn set_seeds(
         &mut self,
         routes: &impl Routes,
@@ -98,7 +127,9 @@ impl OwnAddress {
         seeds: Vec<SocketAddr>,
     ) -> Option<SocketAddr> {
         self.seeds = seeds;
-        if evidence.own != SocketAddr::new(self.ip, self.bound.port()).into() || routes.has(self.ip) {
+        let own = SocketAddr::new(self.ip, self.bound.port());
+        let is_unlisted_guess = self.is_guess && !self.seeds.contains(&own);
+        if evidence.own != own.into() || !is_unlisted_guess && routes.has(self.ip) {
             return None;
         }
         let next = towards_seeds(routes, self.bound, &self.seeds)?;
@@ -122,7 +153,19 @@ impl OwnAddress {
             self.ip = next;
             return Some((next, self.bound.port()).into());
         }
-        let answered = self.answered_through(routes, evidence).filter(|ip| *ip != self.ip);
+        let answered = self.answered_through(routes, evidence);
+        if answered == Some(self.ip) && evidence.has_remote_members {
+            self.is_guess = false;
+        }
+        let answered = answered.filter(|ip| *ip != self.ip);
+        if self.is_guess && evidence.has_failed_probes {
+            let working = answered.or_else(|| routes.source_to(evidence.joined_through?));
+            if let Some(next) = working.filter(|ip| ip.is_ipv4() != self.ip.is_ipv4() && !ip.is_loopback()) {
+                self.ip = next;
+                self.is_guess = false;
+                return Some((next, self.bound.port()).into());
+            }
+        }
         if answered.is_none() && evidence.has_remote_members && !evidence.is_unreachable {
             return None;
         }
@@ -138,6 +181,9 @@ impl OwnAddress {
             _ => former(),
         };
         let next = next.filter(|ip| *ip != self.ip)?;
+        if answered == Some(next) {
+            self.is_guess = false;
+        }
         if let Some(position) = self.former.iter().position(|ip| *ip == next) {
             self.former.truncate(position);
         } else if is_gone {

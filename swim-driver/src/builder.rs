@@ -102,7 +102,7 @@ impl<S> Builder<S> {
     /// a NAT.
     ///
     /// With an interface or a range, as for [`bind`](Self::bind), the member announces the new address after a change. The
-    /// default port is then that of `bind`.
+    /// default port is that of `bind`.
     pub fn advertise(mut self, addr: impl ToString) -> Self {
         self.advertise = Some(addr.to_string());
         self
@@ -280,7 +280,7 @@ impl<S> Builder<S> {
         };
         let selected = self.advertise.as_deref().map(parse_selector).transpose()?.flatten();
         let fixed = self.advertise.as_deref().filter(|_| selected.is_none());
-        let mut advertise = match fixed.map(OwnEndpoint::parse).transpose()? {
+        let mut advertise = match fixed.map(|text| OwnEndpoint::parse(text, 0)).transpose()? {
             Some(OwnEndpoint::Port(port)) => Some(SocketAddr::from((Ipv4Addr::UNSPECIFIED, port)).into()),
             Some(OwnEndpoint::Addr(addr)) => Some(addr),
             None => None,
@@ -564,7 +564,7 @@ fn parse_bind(text: &str) -> Result<OwnEndpoint, Error> {
         Some((selector, port)) => {
             Ok(OwnEndpoint::Addr(SocketAddr::new(select(&selector, None)?, port.unwrap_or(PORT)).into()))
         }
-        None => OwnEndpoint::parse(text),
+        None => OwnEndpoint::parse(text, PORT),
     }
 }
 

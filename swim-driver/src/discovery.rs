@@ -218,7 +218,12 @@ impl<T: Resolve> Discovery<T> {
                 let pause = backoff.pause();
                 if is_current() {
                     report(Round { failures, expects_others, is_alone, pause });
-                    end.wait(pause);
+                    if is_alone && shared.address.lock().is_ok_and(|address| address.is_some()) {
+                        // The first member may have found this one by an address that the names did not list so far.
+                        end.wait_for_change(pause, |member| (member.node().members().len() > 1).into(), 0);
+                    } else {
+                        end.wait(pause);
+                    }
                 }
             }
         };

@@ -45,9 +45,12 @@ pub enum InvalidEndpoint {
         if system::HAS_UNIX_SOCKETS { ", or unix:/PATH" } else { "; members cannot use Unix sockets on this system" }
     )]
     Form,
-    /// It is an IPv6 address with a port, but without brackets.
+    /// It can be an IPv6 address with or without a port.
     #[error("write an IPv6 address in brackets, such as [::1]:7946")]
     Brackets,
+    /// It consists of numbers that resolvers read as another IPv4 address than people do, such as `010.1.2.3` or `10.1`.
+    #[error("write an IPv4 address as four decimal numbers without leading zeros")]
+    Numbers,
     /// The port is larger than 65535.
     #[error("a port is at most 65535")]
     Port,
@@ -174,19 +177,18 @@ impl FromStr for Endpoint {
 }
 
 impl HostPort {
-    /// Parses a host. Without a `default_port`, the port is required.
+    /// Parses a host. Without a `default_port`, the port is required. An address of either family may be in brackets.
     ///
     /// # Errors
     ///
     /// [`InvalidEndpoint`] if the text is not a host with a port.
     pub fn parse(text: &str, default_port: Option<u16>) -> Result<Self, InvalidEndpoint> {
-        let is_ipv6 = |text: &str| text.parse::<Ipv6Addr>().is_ok();
         let (host, port) = match text.rsplit_once(':') {
-            // With a port behind it, this could be another address.
-            Some((host, _)) if is_ipv6(host) => return Err(InvalidEndpoint::Brackets),
+            Some((host, port)) if is_ipv6(text) && is_ipv6(host) && is_number(port) => {
+                return Err(InvalidEndpoint::Brackets);
+            }
             Some((host, port)) if !is_ipv6(text) && !text.ends_with(']') => {
-                let is_number = !port.is_empty() && port.bytes().all(|byte| byte.is_ascii_digit());
-                let error = if is_number { InvalidEndpoint::Port } else { InvalidEndpoint::Form };
+                let error = if is_number(port) { InvalidEndpoint::Port } else { InvalidEndpoint::Form };
                 (host, port.parse().map_err(|_| error)?)
             }
             // A number alone could be an address, but is probably meant as a port.
@@ -195,8 +197,10 @@ impl HostPort {
         };
         let in_brackets = host.strip_prefix('[').and_then(|host| host.strip_suffix(']'));
         let name = in_brackets.unwrap_or(host);
-        // An address can have a scope, as in fe80::1%eth0.
-        let is_address = is_ipv6(name.split('%').next().unwrap_or_default());
+        if let Some(ip) = parse_ipv4(name)? {
+            return Ok(Self { name: ip.to_string(), port });
+        }
+        let is_address = is_ipv6(name);
         let is_invalid = |c: char| c.is_whitespace() || "/,[]".contains(c) || c == ':' && !is_address;
         if name.is_empty() || name.contains(is_invalid) || in_brackets.is_some() && !is_address {
             return Err(InvalidEndpoint::Form);
@@ -218,6 +222,33 @@ impl HostPort {
     /// If the name cannot be resolved.
     pub fn resolve(&self) -> io::Result<impl Iterator<Item = SocketAddr> + use<>> {
         (self.name.as_str(), self.port).to_socket_addrs()
+    }
+}
+
+fn is_number(text: &str) -> bool {
+    !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit())
+}
+
+/// Also accepts a scope, as in `fe80::1%eth0`.
+fn is_ipv6(text: &str) -> bool {
+    let (ip, scope) = text.split_once('%').unwrap_or((text, ""));
+    ip.parse::<Ipv6Addr>().is_ok() && !scope.contains(':')
+}
+
+/// Returns `None` for a name. Resolvers take any dotted numbers for an address, and read them as `inet_aton(3)` does.
+fn parse_ipv4(name: &str) -> Result<Option<Ipv4Addr>, InvalidEndpoint> {
+    let is_hexadecimal = |part: &str| {
+        let digits = part.strip_prefix("0x").or(part.strip_prefix("0X"));
+        digits.is_some_and(|digits| digits.bytes().all(|byte| byte.is_ascii_hexdigit()))
+    };
+    if !name.split('.').all(|part| is_number(part) || is_hexadecimal(part)) {
+        return Ok(None);
+    }
+    // A leading zero means octal, which equals decimal up to 7.
+    let octet = |part: &str| part.parse::<u8>().ok().filter(|octet| *octet < 8 || !part.starts_with('0'));
+    match name.split('.').map(octet).collect::<Vec<_>>()[..] {
+        [Some(a), Some(b), Some(c), Some(d)] => Ok(Some(Ipv4Addr::new(a, b, c, d))),
+        _ => Err(InvalidEndpoint::Numbers),
     }
 }
 
@@ -249,11 +280,17 @@ pub(crate) enum OwnEndpoint {
 
 impl OwnEndpoint {
     /// Parses an address, or a port alone, such as `7946` or `:7946`.
-    pub(crate) fn parse(text: &str) -> Result<Self, Error> {
+    pub(crate) fn parse(text: &str, default_port: u16) -> Result<Self, Error> {
         if let Some(port) = parse_port_alone(text) {
             return Ok(Self::Port(port));
         }
-        let addr = parse_without_resolver(text, None).map(|endpoint| endpoint.addr());
+        let addr = parse_without_resolver(text, Some(default_port)).map(|endpoint| match endpoint {
+            // The resolver replaces the name of the interface by its number, and asks no name server.
+            Endpoint::Host(host) if host.addr().is_none() && is_ipv6(&host.name) => {
+                host.resolve().ok()?.next().map(Addr::from)
+            }
+            endpoint => endpoint.addr(),
+        });
         match addr.and_then(|addr| addr.ok_or(InvalidEndpoint::HostName)) {
             Ok(addr) => Ok(Self::Addr(addr)),
             Err(reason) => Err(reason.in_text(text)),
@@ -319,6 +356,15 @@ mod tests {
             ("::1", "[::1]:7946"),
             ("[::]", "[::]:7946"),
             (" db:1\n", "db:1"),
+            ("[10.9.8.2]", "10.9.8.2:7946"),
+            ("[10.9.8.2]:1", "10.9.8.2:1"),
+            ("192.168.001.007", "192.168.1.7:7946"),
+            ("fd00::2:a", "[fd00::2:a]:7946"),
+            ("fd00::2:17946", "[fd00::2]:17946"),
+            ("1:2:3:4:5:6:7:8:9", "[1:2:3:4:5:6:7:8]:9"),
+            ("fe80::1:2%eth0", "[fe80::1:2%eth0]:7946"),
+            ("fe80::1%eth0:1", "[fe80::1%eth0]:1"),
+            ("1.db", "1.db:7946"),
         ] {
             assert_eq!(Endpoint::parse(text, Some(7946)).expect(text).to_string(), expected);
         }
@@ -335,6 +381,10 @@ mod tests {
             ("host:x", InvalidEndpoint::Form),
             ("host:65536", InvalidEndpoint::Port),
             ("::1:7001", InvalidEndpoint::Brackets),
+            ("010.001.002.010", InvalidEndpoint::Numbers),
+            ("10.1:7", InvalidEndpoint::Numbers),
+            ("0x7f.0.0.1", InvalidEndpoint::Numbers),
+            ("10.0.0.256", InvalidEndpoint::Numbers),
             ("/run/a:1", InvalidEndpoint::Form),
             ("a b:1", InvalidEndpoint::Form),
             ("a:1,b:2", InvalidEndpoint::Form),
@@ -374,14 +424,14 @@ mod tests {
     #[test]
     fn a_port_alone_is_all_addresses_of_this_host_and_no_other_member() {
         for text in ["7946", ":7946"] {
-            assert_eq!(OwnEndpoint::parse(text).expect(text), OwnEndpoint::Port(7946));
+            assert_eq!(OwnEndpoint::parse(text, 1).expect(text), OwnEndpoint::Port(7946));
             assert!(parse_member(text).is_err());
         }
         assert_eq!(
-            OwnEndpoint::parse("localhost:7").expect("an address"),
+            OwnEndpoint::parse("localhost:7", 1).expect("an address"),
             OwnEndpoint::Addr(ip("127.0.0.1:7"))
         );
-        assert!(OwnEndpoint::parse("db-1:7").expect_err("a name").to_string().contains("IP address"));
+        assert!(OwnEndpoint::parse("db-1:7", 1).expect_err("a name").to_string().contains("IP address"));
         assert_eq!(parse_member("localhost:7").expect("an address").addr(), Some(ip("127.0.0.1:7")));
         assert_eq!(parse_member("10.0.0.1").expect("an address").addr(), Some(ip("10.0.0.1:7946")));
         assert_eq!(parse_member("db-1.example:7").expect("a host").addr(), None);

@@ -453,7 +453,8 @@ impl Io {
         };
         let own = &self.bind_params.addr;
         let from = to.as_ip().and_then(|to| self.source.for_destination(to.ip()));
-        let sent = sockets::to_system(to, sockets::domain(own)).and_then(|to| {
+        let scoped = sockets::with_own_scope(own, to, || self.source.scope());
+        let sent = sockets::to_system(&scoped, sockets::domain(own)).and_then(|to| {
             // If the host has just lost the address, the system chooses.
             let is_sent = |(from, to)| self.source.send(socket, from, to, &self.scratch).is_ok();
             if from.zip(to.as_socket()).is_some_and(is_sent) {
@@ -482,7 +483,7 @@ impl Io {
     }
 
     fn dial(&mut self, now: Instant, stream: StreamId, to: &Addr) -> io::Result<()> {
-        let scoped = sockets::with_own_scope(&self.bind_params.addr, to);
+        let scoped = sockets::with_own_scope(&self.bind_params.addr, to, || self.source.scope());
         let from = to.as_ip().and_then(|to| self.source_of_stream(to.ip()));
         let connect = || connect(from, &scoped, self.datagram_limit);
         self.streams

@@ -9,7 +9,7 @@ use if_addrs::{IfAddr, IfOperStatus, Interface};
 use swim_core::{Addr, Membership};
 use tracing::{info, warn};
 
-use crate::address::{OwnAddress, Routes};
+use crate::address::{DEBIAN_HOST, OwnAddress, Routes};
 use crate::handle::Handle;
 use crate::selector::{HostAddress, Selector, device_of};
 use crate::sockets::{BindError, can_reach};
@@ -233,10 +233,13 @@ pub fn is_own<M: Membership>(handle: &Handle<M>, addr: &Addr) -> bool {
 
 impl<M: Membership> Shared<M> {
     pub(crate) fn is_own(&self, addr: &Addr) -> bool {
-        let is_by_wildcard = self.local_addr.as_ip().zip(addr.as_ip()).is_some_and(|(bound, addr)| {
-            bound.ip().is_unspecified() && addr.port() == bound.port() && is_local(addr.ip())
+        let is_alias = self.local_addr.as_ip().zip(addr.as_ip()).is_some_and(|(bound, addr)| {
+            // Other hosts resolve the same name to the address of this member.
+            let is_host_name = addr.ip() == DEBIAN_HOST && !bound.ip().is_loopback();
+            addr.port() == bound.port()
+                && (is_host_name || bound.ip().is_unspecified() && is_local(addr.ip()))
         });
-        is_by_wildcard || *addr == self.local_addr || *addr == self.lock().machine.node().local().addr()
+        is_alias || *addr == self.local_addr || *addr == self.lock().machine.node().local().addr()
     }
 
     /// Advertises another address if the member chooses its own, and the evidence demands it. `seeds` replace the known

@@ -277,14 +277,15 @@ pub(crate) fn from_system(addr: SocketAddrAny) -> Option<Addr> {
     }
 }
 
-/// Adds the scope id of `own` to a link-local address without one. Members do not send scope ids, which differ between
-/// hosts.
-pub(crate) fn with_own_scope(own: &Addr, addr: &Addr) -> Addr {
+/// Adds a scope id to a link-local address without one: that of `own`, or else the result of `other_scope`. Members do not
+/// send scope ids, which differ between hosts.
+pub(crate) fn with_own_scope(own: &Addr, addr: &Addr, other_scope: impl FnOnce() -> u32) -> Addr {
     match (own, addr) {
         (Addr::Ip(SocketAddr::V6(own)), Addr::Ip(SocketAddr::V6(v6)))
             if v6.ip().is_unicast_link_local() && v6.scope_id() == 0 =>
         {
-            Addr::Ip(SocketAddrV6::new(*v6.ip(), v6.port(), 0, own.scope_id()).into())
+            let scope = if own.scope_id() == 0 { other_scope() } else { own.scope_id() };
+            Addr::Ip(SocketAddrV6::new(*v6.ip(), v6.port(), 0, scope).into())
         }
         _ => addr.clone(),
     }
@@ -334,11 +335,12 @@ mod tests {
     #[test]
     fn only_a_link_local_address_without_a_scope_gets_the_own_one() {
         let own = ip("[fe80::1%7]:1");
-        assert_eq!(with_own_scope(&own, &ip("[fe80::2]:2")), ip("[fe80::2%7]:2"));
+        assert_eq!(with_own_scope(&own, &ip("[fe80::2]:2"), || 9), ip("[fe80::2%7]:2"));
+        assert_eq!(with_own_scope(&ip("[::]:1"), &ip("[fe80::2]:2"), || 9), ip("[fe80::2%9]:2"));
         for other in ["[fe80::2%8]:2", "[2001:db8::2]:2", "192.0.2.2:2"] {
-            assert_eq!(with_own_scope(&own, &ip(other)), ip(other));
+            assert_eq!(with_own_scope(&own, &ip(other), || 9), ip(other));
         }
-        assert_eq!(with_own_scope(&ip("192.0.2.1:1"), &ip("[fe80::2]:2")), ip("[fe80::2]:2"));
+        assert_eq!(with_own_scope(&ip("192.0.2.1:1"), &ip("[fe80::2]:2"), || 9), ip("[fe80::2]:2"));
     }
 
     #[test]

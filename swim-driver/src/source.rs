@@ -28,6 +28,8 @@ pub(crate) struct Source {
     expires: Instant,
     /// The other addresses of the interface that has the advertised one, once they were needed.
     siblings: Option<Vec<IpAddr>>,
+    /// The index of that interface, once it was needed.
+    scope: Option<u32>,
     /// Whether the system would send from a sibling, by destination.
     is_overruled: BTreeMap<IpAddr, bool>,
     sender: Option<UdpSocketState>,
@@ -38,8 +40,17 @@ impl Source {
     pub(crate) fn update(&mut self, advertised: Option<IpAddr>, now: Instant) {
         if advertised != self.advertised || now >= self.expires {
             (self.advertised, self.expires, self.siblings) = (advertised, now + LIFETIME, None);
+            self.scope = None;
             self.is_overruled.clear();
         }
+    }
+
+    /// Returns the scope id for link-local peers: the index of the interface with the advertised address, or 0.
+    pub(crate) fn scope(&mut self) -> u32 {
+        *self.scope.get_or_insert_with(|| {
+            let all = if_addrs::get_if_addrs().unwrap_or_default();
+            all.iter().find(|it| Some(it.ip()) == self.advertised).and_then(|it| it.index).unwrap_or(0)
+        })
     }
 
     /// Returns the source for a destination, if the system would choose a wrong one for a socket without an address.

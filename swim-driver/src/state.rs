@@ -497,13 +497,28 @@ impl<'a, M: Machine> EndWaiter<'a, M> {
 
     /// Waits for `time`, or until the machine has ended. Returns whether it has.
     pub(crate) fn wait(&self, time: Duration) -> bool {
+        self.wait_while(time, |_| true)
+    }
+
+    /// Like [`wait`](Self::wait), but also returns once `current` differs from `seen`.
+    pub(crate) fn wait_for_change(&self, time: Duration, current: fn(&M) -> u64, seen: u64) -> bool {
+        let watcher = self.shared.lock().watchers.register();
+        self.wait_while(time, |state| {
+            state.deferred.drop_wakers(watcher.wait(Version { current, seen }, &self.waker));
+            current(&state.machine) == seen
+        })
+    }
+
+    fn wait_while(&self, time: Duration, should_wait: impl Fn(&mut State<M>) -> bool) -> bool {
         let deadline = self.shared.clock.now() + time;
         loop {
             drop(self.end.wait((), &self.waker));
-            let (has_ended, left) = (self.shared.lock().has_ended(), deadline.since(self.shared.clock.now()));
-            if has_ended || left.is_zero() {
-                return has_ended;
+            let mut state = self.shared.lock();
+            let left = deadline.since(self.shared.clock.now());
+            if state.has_ended() || left.is_zero() || !should_wait(&mut state) {
+                return state.has_ended();
             }
+            drop(state);
             thread::park_timeout(left);
         }
     }

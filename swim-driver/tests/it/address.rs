@@ -104,6 +104,8 @@ impl World {
                 is_alone: false,
                 has_remote_members: true,
                 leads_back: false,
+                has_failed_probes: false,
+                joined_through: None,
             },
             now: Instant::ZERO,
             unreached: 0,
@@ -244,6 +246,8 @@ fn a_member_without_others_follows_its_host_and_returns() {
         is_alone: true,
         has_remote_members: false,
         leads_back: false,
+        has_failed_probes: false,
+        joined_through: None,
     };
     let (private, public) = ("10.9.8.3", "203.0.113.5");
     let steps: [(&[&str], _); 5] = [
@@ -273,6 +277,8 @@ fn an_address_on_the_loopback_interface_is_given_up_if_it_leads_back() {
             is_alone: false,
             has_remote_members: false,
             leads_back,
+            has_failed_probes: false,
+            joined_through: None,
         };
         let mut choice = OwnAddress::new((ip("0.0.0.0"), PORT).into(), ip(own), seeds.into());
         choice.update(&table, &evidence).map(|addr| addr.ip())
@@ -296,17 +302,42 @@ fn a_system_without_ipv6_binds_the_ipv4_wildcard() {
 }
 
 #[test]
-fn a_lookup_replaces_a_lost_address_only_with_one_that_it_lists() {
+fn a_lookup_replaces_a_lost_or_guessed_address_only_with_one_that_it_lists() {
     let addr = |text| SocketAddr::new(ip(text), PORT);
     let evidence = World::new(0).evidence;
     for (own, seeds, expected) in [
         (&["10.3.0.3"][..], ["10.3.0.1", "10.3.0.3"], Some("10.3.0.3")),
         (&["10.3.0.3"], ["10.3.0.1", "10.3.0.2"], None),
         (&["10.3.0.3"], ["10.3.0.1", "127.0.0.1"], None),
-        (&["10.3.0.3", ADDRESSES[0]], ["10.3.0.1", "10.3.0.3"], None),
+        (&["10.3.0.3", ADDRESSES[0]], ["10.3.0.1", "10.3.0.3"], Some("10.3.0.3")),
+        (&["10.3.0.3", ADDRESSES[0]], [ADDRESSES[0], "10.3.0.3"], None),
     ] {
         let mut choice = OwnAddress::new(addr("0.0.0.0"), ip(ADDRESSES[0]), Vec::new());
         let next = choice.set_seeds(&Table::new(own, &[("", "10.3.0.3")]), &evidence, seeds.map(addr).into());
         assert_eq!(next, expected.map(addr), "{own:?} {seeds:?}");
+    }
+}
+
+#[test]
+fn a_lookup_does_not_replace_an_address_through_which_members_answer() {
+    let mut world = World::new(0);
+    world.has_container = false;
+    for _ in 0..3 {
+        assert_eq!(world.step(false), Ok(()));
+    }
+    let listed = SocketAddr::new(ip(BRIDGE), PORT);
+    assert_eq!(world.choice.set_seeds(&world.table, &world.evidence, vec![listed]), None);
+}
+
+#[test]
+fn a_guess_moves_to_the_family_of_the_join_only_after_probes_have_failed() {
+    let table = Table::new(&[ADDRESSES[0], "fd00::3"], &[("", ADDRESSES[0]), ("", "fd00::3")]);
+    for (seed, has_failed_probes, expected) in
+        [("fd00::1", true, Some("fd00::3")), ("fd00::1", false, None), ("10.9.8.1", true, None)]
+    {
+        let evidence =
+            Evidence { has_failed_probes, joined_through: Some(ip(seed)), ..World::new(0).evidence };
+        let mut choice = OwnAddress::new((ip("::"), PORT).into(), ip(ADDRESSES[0]), Vec::new());
+        assert_eq!(choice.update(&table, &evidence).map(|addr| addr.ip()), expected.map(ip), "{seed}");
     }
 }

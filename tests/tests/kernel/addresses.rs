@@ -1,12 +1,14 @@
 //! The address that a member advertises while interfaces and routes come and go, for `swim run` and the library.
 
-use std::fmt::Debug;
+use std::fmt::{self, Debug};
 use std::net::SocketAddr;
 use std::process::Command;
+use std::sync::{Mutex, mpsc};
 use std::time::Duration;
 
-use adapter_std::{Builder, Handle, Keyring, member};
+use adapter_std::{Builder, Fact, Handle, Keyring, member};
 use serde_json::Value;
+use swim_driver::internal::{Discovery, LookupError, LookupResult, Resolve};
 
 use crate::operators::{Hosts, PROGRAM, TIMEOUT, Trial};
 use crate::rig::{now, pause};
@@ -29,6 +31,11 @@ pub(crate) const TRIALS: &[(&str, Trial)] = &[
     }),
     ("the_members_in_the_state_count_as_seeds", the_members_in_the_state_count_as_seeds),
     ("an_exit_is_known_among_routed_addresses", exit_among_routed_addresses),
+    ("a_first_contact_corrects_a_guess_that_dns_does_not_list", a_first_contact_corrects_a_guess),
+    ("nodes_move_to_the_family_over_which_they_have_joined", nodes_move_to_the_family_of_their_join),
+    ("the_host_name_of_debian_is_the_node_itself", the_host_name_of_debian_is_the_node_itself),
+    ("streams_reach_link_local_addresses_from_a_wildcard", streams_reach_link_local_addresses),
+    ("program_and_library_read_the_same_spellings", program_and_library_read_the_same_spellings),
 ];
 
 const TUNNEL: &str = "link add tun0 type veth peer name far\nlink set tun0 up\nlink set far up\n\
@@ -112,6 +119,13 @@ fn wait_until<T: Debug>(read: impl Fn() -> T, is_expected: impl Fn(&T) -> bool) 
 
 fn ip(hosts: &Hosts, host: usize, lines: &str) -> Result<(), String> {
     hosts.namespace(host).command("ip -batch -", lines).map(drop)
+}
+
+/// Gives a host an `/etc/hosts` with this line.
+fn add_name(hosts: &Hosts, host: usize, line: &str) -> Result<(), String> {
+    let file = hosts.file(&format!("hosts-{host}"));
+    std::fs::write(&file, format!("{line}\n")).map_err(|error| error.to_string())?;
+    hosts.namespace(host).set_hosts_file(&file)
 }
 
 /// Starts a node on host 1, and both kinds on host 2. The first of their seeds is gone.
@@ -203,9 +217,10 @@ fn program_and_library_start_with_the_same_address() -> Result<(), String> {
     // IPv6 only, beside a bridge.
     ip(&hosts, 2, &format!("{BRIDGE}addr del 10.9.8.2/24 dev eth0\n"))?;
     Both::start(&mut hosts, 2, &["[fd00::9]"]).wait_for("fd00::2");
-    // Two interfaces, and a seed by name. The resolver reads this form as 10.9.8.9, and needs no name server for it.
+    // Two interfaces, and a seed by name.
     ip(&hosts, 3, TUNNEL)?;
-    Both::start(&mut hosts, 3, &["10.9.2057"]).wait_for("10.9.8.3");
+    add_name(&hosts, 3, "10.9.8.9 seed")?;
+    Both::start(&mut hosts, 3, &["seed"]).wait_for("10.9.8.3");
     // Privacy extensions.
     let written = hosts.namespace(4).run(|| std::fs::write("/proc/sys/net/ipv6/conf/eth0/use_tempaddr", "2"));
     written.map_err(|error| error.to_string())?;
@@ -351,6 +366,127 @@ fn exit_among_routed_addresses() -> Result<(), String> {
         let listed = || output(&hosts.socket(host), "members --json --status failed");
         let failed = || serde_json::from_str::<Value>(&listed()).expect("JSON")["members"][0].clone();
         wait_until(failed, |member| member["name"] == "n3" && member["exited"] == true);
+    }
+    Ok(())
+}
+
+/// The records of [`Tasks`].
+static RECORDS: Mutex<Vec<SocketAddr>> = Mutex::new(Vec::new());
+
+/// A name like `tasks.web` of Docker, which lists a container only some time after its start.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+struct Tasks;
+
+impl fmt::Display for Tasks {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("tasks.web")
+    }
+}
+
+impl Resolve for Tasks {
+    fn resolve(&self) -> LookupResult {
+        let records = RECORDS.lock().expect("no panic").clone();
+        if records.is_empty() { Err(LookupError::UnknownName) } else { Ok(records) }
+    }
+}
+
+/// The default route of the first host leads into a network that the second one does not reach.
+fn a_first_contact_corrects_a_guess() -> Result<(), String> {
+    let hosts = Hosts::new(2)?;
+    ip(&hosts, 1, TUNNEL)?;
+    let (report, rounds) = mpsc::channel();
+    let (first, mut events) = hosts.namespace(1).run(move || {
+        let member = adapter_std::talk::member_for_tasks("swim", "first", Keyring::plain());
+        let (first, events) = member.bind("0.0.0.0:7946").spawn().expect("a member");
+        let discovery = Discovery { addrs: Vec::new(), names: vec![Tasks], advertise: None };
+        discovery.start(&first, move |round| drop(report.send(round))).expect("a thread");
+        (first, events)
+    });
+    let advertised = || first.with_node(|node| node.local().addr().to_string());
+    assert_eq!(advertised(), "10.200.0.2:7946");
+    // A suspicion would come before the next round.
+    while rounds.recv_timeout(TIMEOUT).expect("a round").pause < Duration::from_secs(8) {}
+
+    let listed = SocketAddr::from(([10, 9, 8, 1], 7946));
+    RECORDS.lock().expect("no panic").push(listed);
+    let (second, mut seen) = hosts
+        .namespace(2)
+        .run(move || member("swim", "second", Keyring::plain()).join(listed).spawn().expect("a member"));
+    pause(DECISIONS);
+    let facts = std::iter::from_fn(|| seen.try_next().or_else(|| events.try_next())).map(|event| event.fact);
+    let suspicions: Vec<_> = facts.filter(|fact| matches!(fact, Fact::Suspected { .. })).collect();
+    let known: Vec<_> = second.members().iter().map(|member| member.addr.to_string()).collect();
+    first.abort();
+    second.shutdown();
+    assert_eq!((known.get(1), &suspicions[..]), (Some(&listed.to_string()), &[][..]));
+    Ok(())
+}
+
+/// Their seeds have addresses of both families, and a firewall drops IPv4.
+fn nodes_move_to_the_family_of_their_join() -> Result<(), String> {
+    let mut hosts = Hosts::new(3)?;
+    let seeds: Vec<_> = (1..=3).map(|host| format!("10.9.8.{host},[fd00::{host}]")).collect();
+    for host in 1..=3 {
+        hosts.drop_input(host, "meta nfproto ipv4");
+        let options = format!("--bind [::]:7946 --join {} --rpc {}", seeds.join(","), hosts.socket(host));
+        hosts.spawn(host, &format!("run --name n{host} --preset lan --plain {options}"));
+    }
+    let alive = || {
+        let args = ["members", "--json", "--status", "alive", "--rpc", &hosts.socket(1)];
+        let output = Command::new(PROGRAM).args(args).output().expect("it runs");
+        let listed: Value = serde_json::from_slice(&output.stdout).unwrap_or_default();
+        let members = listed["members"].as_array().into_iter().flatten();
+        members.filter_map(|member| member["addr"].as_str().map(String::from)).collect::<Vec<_>>()
+    };
+    wait_until(alive, |addrs| addrs.len() == 3 && addrs.iter().all(|addr| addr.starts_with("[fd00::")));
+    Ok(())
+}
+
+fn the_host_name_of_debian_is_the_node_itself() -> Result<(), String> {
+    let mut hosts = Hosts::new(1)?;
+    add_name(&hosts, 1, "127.0.1.1 n1")?;
+    let both = Both::start_with(&mut hosts, 1, "--bind 10.9.8.1:7946 --join n1", |builder| {
+        builder.bind("10.9.8.1:7000").join("n1:7000")
+    });
+    both.library.joined().map_err(|error| error.to_string())?;
+    both.hosts.wait_for_check(1, "--expect 1", TIMEOUT);
+    Ok(())
+}
+
+/// The first node joins nobody, so the call needs a stream to the advertised address of the other member.
+fn streams_reach_link_local_addresses() -> Result<(), String> {
+    use adapter_std::talk::{self, Dest, Topic};
+
+    const ECHO: Topic<u8, u8> = Topic::new("echo");
+    let hosts = Hosts::new(2)?;
+    let mut members = Vec::new();
+    for host in [1, 2] {
+        ip(&hosts, host, &format!("addr add fe80::{host}/64 dev eth0 nodad\n"))?;
+        members.push(hosts.namespace(host).run(move || {
+            let member = talk::member("swim", &format!("n{host}"), Keyring::plain()).bind("[::]:7946");
+            let member = member.advertise(format!("[fe80::{host}%eth0]:7946"));
+            let member = if host == 2 { member.join("[fe80::1%eth0]:7946") } else { member };
+            member.spawn().map(|(member, _)| member).map_err(|error| error.to_string())
+        })?);
+    }
+    members[0].serve(&ECHO, 1, |value, _| Ok(value)).expect("it serves");
+    let caller = members[1].clone();
+    wait_until(|| caller.serving(&ECHO).len(), |servers| *servers == 1);
+    // A call dials from its own thread, which has to be on the host.
+    let echoed = hosts.namespace(2).run(move || caller.ask(Dest::Any, &ECHO, &7));
+    members.iter().for_each(Handle::shutdown);
+    assert_eq!(echoed, Ok(7));
+    Ok(())
+}
+
+fn program_and_library_read_the_same_spellings() -> Result<(), String> {
+    let mut hosts = Hosts::new(1)?;
+    ip(&hosts, 1, "addr add fd00::2:a/64 dev eth0 nodad\n")?;
+    for (text, meant) in [("[10.9.8.1]", "10.9.8.1"), ("fd00::2:a", "fd00::2:a"), ("10.9.8.001", "10.9.8.1")]
+    {
+        let options = format!("--bind [::]:7946 --advertise {text}");
+        Both::start_with(&mut hosts, 1, &options, move |it| it.bind(7000).advertise(text)).wait_for(meant);
+        hosts.kill(1);
     }
     Ok(())
 }

@@ -183,7 +183,7 @@ impl Hosts {
     }
 
     /// Drops what arrives at a host and matches this rule of nftables.
-    fn drop_input(&self, host: usize, rule: &str) {
+    pub(crate) fn drop_input(&self, host: usize, rule: &str) {
         let table = format!(
             "table inet closed {{ chain input {{ type filter hook input priority 0; iif lo accept; {rule} drop\n}}\n}}\n"
         );

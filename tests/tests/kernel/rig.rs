@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::io::Write;
+use std::path::Path;
 use std::process::{Command, Stdio};
 use std::sync::mpsc::{self, Sender};
 use std::thread::{self, JoinHandle};
@@ -187,7 +188,7 @@ impl Namespace {
         let (jobs, waiting) = mpsc::channel::<Job>();
         let (sender, receiver) = mpsc::channel();
         let thread = thread::spawn(move || {
-            let entered = unshare_network();
+            let entered = unshare(UnshareFlags::NEWNET);
             let is_there = entered.is_ok();
             let _ = sender.send(entered);
             if is_there {
@@ -212,6 +213,13 @@ impl Namespace {
         let (line, input) = (line.to_owned(), input.to_owned());
         self.run(move || command(&line, &input))
     }
+
+    /// Replaces `/etc/hosts` for the threads and programs that start in the namespace from now on.
+    pub(crate) fn set_hosts_file(&self, file: &Path) -> Result<(), String> {
+        self.run(|| unshare(UnshareFlags::NEWNS)).map_err(|error| error.to_string())?;
+        self.command("mount --make-rprivate /", "")?;
+        self.command(&format!("mount --bind {} /etc/hosts", file.display()), "").map(drop)
+    }
 }
 
 impl Drop for Namespace {
@@ -223,8 +231,8 @@ impl Drop for Namespace {
 }
 
 #[allow(deprecated, reason = "what replaces it is unsafe, for flags that are not used here")]
-fn unshare_network() -> rustix::io::Result<()> {
-    rustix::thread::unshare(UnshareFlags::NEWNET)
+fn unshare(flags: UnshareFlags) -> rustix::io::Result<()> {
+    rustix::thread::unshare(flags)
 }
 
 fn command(line: &str, input: &str) -> Result<String, String> {

@@ -89,6 +89,8 @@ mistakes! { option;
         "--join: '7946': expected HOST:PORT, such as 127.0.0.1:7001";
     a_peer_with_port_0: "--join 127.0.0.1:0" => USAGE,
         "--join: '127.0.0.1:0': port 0 means any free port; use the port that the other node listens on";
+    an_address_that_could_be_octal: "--advertise 010.001.002.010" => USAGE,
+        "--advertise: '010.001.002.010': write an IPv4 address as four decimal numbers without leading zeros";
     an_ipv6_address_without_brackets: "--join ::1:7001" => USAGE,
         "--join: '::1:7001': write the IPv6 address in brackets: [::1]:7001";
     a_port_that_is_too_large: "--bind 127.0.0.1:70000" => USAGE,
