@@ -104,6 +104,10 @@ pub(crate) struct VirtualRuntime(pub(crate) Arc<Queue>);
 impl Runtime for VirtualRuntime {
     fn spawn(&self, task: Boxed) {
         let mut shared = self.0.lock();
+        if shared.has_ended {
+            // Like a runtime that shuts down, this drops the task.
+            return;
+        }
         let number = shared.next_number();
         shared.new.push((number, task));
         shared.ready.push(number);
@@ -113,10 +117,6 @@ impl Runtime for VirtualRuntime {
         let mut shared = self.0.lock();
         let due = (shared.now + time, shared.next_number());
         Box::pin(Sleep { due, queue: Arc::clone(&self.0) })
-    }
-
-    fn has_ended(&self) -> bool {
-        self.0.lock().has_ended
     }
 }
 

@@ -91,6 +91,7 @@ where
     M: Machine<Event: Send> + Send + 'static,
 {
     let waiter = SocketWaiter::new()?;
+    swim_driver::internal::prepare_thread(&driving);
     thread::Builder::new().name("swim-driver".into()).spawn(move || repeat_turns(driving, waiter))
 }
 

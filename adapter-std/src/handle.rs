@@ -2,13 +2,13 @@
 
 use std::fmt;
 use std::sync::{Arc, Mutex, PoisonError};
-use std::thread::{self, JoinHandle};
+use std::thread::JoinHandle;
 use std::time::Duration;
 
 use swim_core::{
     Addr, Ban, BanOutcome, Instant, Machine, MemberId, Membership, Name, Node, Peer, Roster, SetRegisters,
 };
-use swim_driver::internal::{self, LastDrop};
+use swim_driver::internal;
 use swim_driver::{ChannelState, Error, IoStats, Value};
 
 use crate::wait::{block_on, block_on_timeout};
@@ -34,8 +34,8 @@ use crate::wait::{block_on, block_on_timeout};
 /// | [Key-values](#key-values) | [`store`](#method.store), [`store_of`](#method.store_of) |
 /// | [Locks](#locks) | [`locks`](#method.locks) |
 ///
-/// Keep a handle for as long as the member should run: it leaves the cluster when the last clone is dropped. For a
-/// machine that you built yourself, [`Options::farewell`](crate::machine::Options::farewell) specifies what happens then.
+/// Keep a handle for as long as the member should run: it leaves the cluster when the last clone is dropped, or
+/// the process exits. For a machine that you built yourself, [`Options::farewell`](crate::machine::Options::farewell) specifies what happens then.
 pub struct Handle<M: Machine = Node> {
     owner: Arc<Owner<M>>,
 }
@@ -49,7 +49,7 @@ impl<M: Machine> WeakHandle<M> {
     /// Returns a handle, or `None` once the machine has ended.
     ///
     /// Unlike on the async adapters, that handle does not keep the machine running, nor do its clones, stores and leases. So
-    /// the member also leaves if `main` returns while a handler uses it.
+    /// a handler can still use it while the member leaves.
     #[must_use]
     pub fn upgrade(&self) -> Option<Handle<M>> {
         let inner = internal::upgrade_unowned(&self.inner)?;
@@ -76,35 +76,6 @@ struct Owner<M: Machine> {
     thread: Mutex<Option<JoinHandle<()>>>,
     /// Set if the drop ends the machine, which would not end by itself.
     shuts_down: bool,
-}
-
-thread_local! {
-    /// Cloned into the request streams that this thread reads, and into the requests that it has taken.
-    static REQUEST_TOKEN: Arc<()> = Arc::new(());
-}
-
-/// Returns a token that marks this thread as one that may have requests to answer, until it is dropped.
-#[cfg(feature = "talk")]
-pub(crate) fn request_token() -> Arc<()> {
-    // The thread's variables may be gone, if this is called by the destructor of another one.
-    REQUEST_TOKEN.try_with(Arc::clone).unwrap_or_default()
-}
-
-/// Blocks until a machine that leaves has finished its requests and messages. The process may end next.
-fn wait_for_leave<M: Machine>(leave: &LastDrop<M>) {
-    if thread::panicking() {
-        // After a panic of another thread, the driver goes on with the leave.
-        if thread::current().name() == Some("main") {
-            leave.warn_of_panic();
-        }
-        return;
-    }
-    // Such a thread would wait for its own responses.
-    let has_requests = REQUEST_TOKEN.try_with(|token| Arc::strong_count(token) > 1).unwrap_or(false);
-    if !has_requests {
-        block_on(leave.drained());
-    }
-    block_on(leave.delivered());
 }
 
 /// # Members
@@ -316,7 +287,6 @@ impl<M: Membership> Handle<M> {
 /// # The machine and its driver
 impl<M: Machine> Handle<M> {
     pub(crate) fn new(inner: swim_driver::Handle<M>, thread: JoinHandle<()>, leaves: bool) -> Self {
-        internal::on_last_drop(&inner, wait_for_leave);
         Self { owner: Arc::new(Owner { inner, thread: Mutex::new(Some(thread)), shuts_down: !leaves }) }
     }
 
@@ -325,9 +295,8 @@ impl<M: Machine> Handle<M> {
         &self.owner.inner
     }
 
-    /// Returns a handle that does not keep the machine running. Give it to handlers and background threads: if they have a
-    /// clone or a store instead, the end of `main` does not drop the last handle, and the member neither delivers its messages
-    /// nor leaves.
+    /// Returns a handle that does not keep the machine running. A handler or background thread with a clone or a store
+    /// instead keeps the member running until it leaves, or the process exits.
     #[must_use]
     pub fn downgrade(&self) -> WeakHandle<M> {
         WeakHandle { inner: self.owner.inner.downgrade() }

@@ -7,14 +7,13 @@ use std::thread;
 use std::time::Duration;
 
 use swim_core::{JoinStatus, MemberId, RegisterError};
-use swim_driver::internal::{requests_for_handler, stores_ready_once_joined, with_token};
+use swim_driver::internal::{requests_for_handler, stores_ready_once_joined};
 use swim_driver::talk::{Incoming, MemberStore, OwnStore, Received, Response, TypedCallEvent, TypedDelivery};
 use swim_talk::{
     CallError, CallOptions, Dest, FlushError, Format, FormatName, Postcard, Request, SendError, Stamp,
     StoreChange, StoreConfig, StoreError, StoreWrite, SubscribeOptions, Talk, Topic,
 };
 
-use crate::handle::request_token;
 use crate::wait::{block_on, block_on_timeout};
 use crate::{Error, Handle, WeakHandle};
 
@@ -225,22 +224,13 @@ impl<Q, F: Format<Q>> Iterator for Subscription<Q, F> {
 ///
 /// The iterator blocks until the next request, and ends when this member has ended.
 #[must_use = "dropping it stops the service"]
-pub struct Requests<Q, A, F = Postcard> {
-    inner: swim_driver::talk::Requests<Q, A, F>,
-    /// Token of the thread that has opened this, or has last read it.
-    reader: Option<Arc<()>>,
-}
+pub struct Requests<Q, A, F = Postcard>(swim_driver::talk::Requests<Q, A, F>);
 
 impl<Q, A, F: Format<Q> + Format<A>> Requests<Q, A, F> {
     /// Blocks until the next request. Returns `None` after `timeout`, or if this member has ended.
     #[must_use]
     pub fn next_timeout(&mut self, timeout: Duration) -> Option<Incoming<Q, A, F>> {
-        block_on_timeout(timeout, self.take_next()).flatten()
-    }
-
-    async fn take_next(&mut self) -> Option<Incoming<Q, A, F>> {
-        self.reader = Some(request_token());
-        Some(with_token(self.inner.next().await?, request_token()))
+        block_on_timeout(timeout, self.0.next()).flatten()
     }
 }
 
@@ -248,7 +238,7 @@ impl<Q, A, F: Format<Q> + Format<A>> Iterator for Requests<Q, A, F> {
     type Item = Incoming<Q, A, F>;
 
     fn next(&mut self) -> Option<Incoming<Q, A, F>> {
-        block_on(self.take_next())
+        block_on(self.0.next())
     }
 }
 
@@ -260,7 +250,7 @@ impl<Q, F> fmt::Debug for Subscription<Q, F> {
 
 impl<Q, A, F> fmt::Debug for Requests<Q, A, F> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.inner.fmt(f)
+        self.0.fmt(f)
     }
 }
 
@@ -347,8 +337,7 @@ impl Handle<Talk> {
         F: Format<Q> + Format<A> + 'static,
     {
         let options = options.max_active(threads).blocking_handlers();
-        let requests =
-            Requests { inner: requests_for_handler(self.inner(), &[topic], options)?, reader: None };
+        let requests = Requests(requests_for_handler(self.inner(), &[topic], options)?);
         let (requests, handle) = (Arc::new(Mutex::new(requests)), Arc::new(handle));
         for _ in 0..threads.max(1) {
             let (requests, handle) = (Arc::clone(&requests), Arc::clone(&handle));
@@ -403,7 +392,7 @@ impl Handle<Talk> {
         topic: &Topic<Q, A, F>,
         rules: SubscribeOptions,
     ) -> Result<Requests<Q, A, F>, RegisterError> {
-        Ok(Requests { inner: self.inner().requests(topic, rules)?, reader: Some(request_token()) })
+        self.inner().requests(topic, rules).map(Requests)
     }
 
     /// Returns whether the caller no longer waits for a response. A long-running handler should check this from time to

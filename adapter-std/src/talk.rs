@@ -47,9 +47,7 @@ pub type Builder = swim_driver::Builder<(Handle<Talk>, Events<Talk>)>;
 
 /// Configures a member that exchanges messages, in the same way as [`crate::member`]. Its handle also has the functions
 /// for messages. When the last handle is dropped, the member completes the requests in progress, for up to 1 s,
-/// delivers its messages, and then leaves. The drop blocks until the messages have arrived, for up to 8 s. It does not wait
-/// for any handler if its thread still has a [`Requests`](crate::stream::Requests) iterator, or has taken a request that is not yet answered. So a
-/// thread that passes requests to workers has to join them, or call [`leave`](Handle::leave).
+/// delivers its messages, and then leaves. The exit of the process waits for that.
 ///
 /// An [`OwnStore`], [`Locks`] and a [`Lease`] count as handles.
 pub fn member(cluster: &str, name: &str, keys: impl Into<Keyring>) -> Builder {

@@ -1,7 +1,5 @@
 //! The runtime of tokio, and the sockets that it watches.
 
-use std::future::{Future, pending};
-use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::pin::{Pin, pin};
 use std::task::{Context, Poll, Waker};
 use std::time::{Duration, Instant};
@@ -59,19 +57,6 @@ impl Reactor for Tokio {
                 unit.made_progress();
             }
         }
-    }
-
-    fn is_shut_down(&self) -> bool {
-        // Tokio has no query for that, but it then cancels a new task before `spawn` returns.
-        let probe = self.0.spawn(pending::<()>());
-        let is_cancelled = probe.is_finished();
-        probe.abort();
-        is_cancelled
-    }
-
-    fn runtime_id(&self) -> Option<u64> {
-        // The id is opaque. A collision would only make a member give up as early as one that shares its runtime.
-        Some(BuildHasherDefault::<DefaultHasher>::default().hash_one(self.0.id()))
     }
 }
 

@@ -9,7 +9,7 @@ use std::thread;
 use std::time::Duration;
 
 use adapter_tokio::talk::{CallError, CallOptions, Dest, OwnedDest, Talk, Topic, member};
-use adapter_tokio::{Fact, Handle, Key};
+use adapter_tokio::{Fact, Handle, Key, State};
 use tokio::runtime::Runtime;
 
 const WORK: Topic<(), bool> = Topic::new("work");
@@ -87,32 +87,23 @@ fn a_member_whose_runtime_ends_leaves_the_cluster() {
 }
 
 #[test]
-fn members_that_end_with_their_runtime_wait_only_once_for_a_response() {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
-    let members: Vec<_> = runtime.block_on(async {
-        let mut members: Vec<Handle<Talk>> = Vec::new();
-        for number in 0..8 {
-            let new = member("runtimes", &format!("m{number}"), Key::from_bytes([7; 32])).bind("127.0.0.1:0");
-            let new = match members.first() {
-                Some(first) => new.join(first.local_addr()),
-                None => new,
-            };
-            members.push(new.spawn().expect("it starts").0);
-        }
-        for member in &members {
-            member.timeout(TIMEOUT, member.wait_for(|all| all.len() == 8)).await.expect("they meet");
-        }
-        members
-    });
-    let turns = || members.iter().map(|member| member.stats().turns).collect::<Vec<_>>();
-    let before = turns();
-    drop(runtime);
-    let waited = before.iter().zip(turns()).filter(|(before, after)| after - *before > 10).count();
-    assert!(waited < 4, "{waited} members waited");
+fn a_member_can_start_at_the_address_of_one_whose_runtime_has_just_ended() {
+    let [(ours, alice), (theirs, _bob)] = tell_a_paused_member();
+    let closed = alice.clone();
+    let peer = thread::spawn(move || theirs.block_on(closed.closed()));
+    drop(ours);
+    let runtime = Runtime::new().expect("a runtime");
+    let _within = runtime.enter();
+    member("runtimes", "carol", Key::from_bytes([7; 32]))
+        .bind(alice.local_addr())
+        .spawn()
+        .expect("it starts");
+    assert_eq!(alice.with(|talk, _| talk.undelivered()), None);
+    peer.join().expect("no panic");
 }
 
 #[test]
-fn members_that_share_a_runtime_do_not_wait_long_for_each_other_to_confirm_messages() {
+fn members_that_end_with_one_runtime_confirm_the_messages_of_each_other() {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
     let start = |name: &str| member("runtimes", name, Key::from_bytes([7; 32])).bind("127.0.0.1:0");
     let members = runtime.block_on(async {
@@ -125,11 +116,13 @@ fn members_that_share_a_runtime_do_not_wait_long_for_each_other_to_confirm_messa
         bob.tell(Dest::named("alice"), &WORK, &()).expect("it is queued");
         [alice, bob]
     });
-    let turns = || members.iter().map(|member| member.stats().turns).sum::<u64>();
-    let before = turns();
     drop(runtime);
-    // A turn takes at least 5 ms, so the 4 s of a leave without progress have up to 800.
-    assert!(turns() - before < 300, "{} turns", turns() - before);
+    let later = Runtime::new().expect("a runtime");
+    for member in members {
+        later.block_on(async { tokio::time::timeout(TIMEOUT, member.closed()).await }).expect("it ends");
+        assert_eq!(member.with(|talk, _| talk.undelivered()), None);
+        assert!(member.with_node(|node| node.local().state() == State::Left));
+    }
 }
 
 /// Starts alice and bob, each in a runtime that runs only in `block_on`. Bob has not confirmed a message of alice.
@@ -151,37 +144,6 @@ fn tell_a_paused_member() -> [(Runtime, Handle<Talk>); 2] {
     [(ours, alice), (theirs, bob)]
 }
 
-#[test]
-fn a_member_waits_for_a_busy_peer_if_the_others_of_its_runtime_have_ended_earlier() {
-    /// Twice the time for which the members of a shared runtime wait for a response.
-    const PAUSE: Duration = Duration::from_millis(600);
-    let [(ours, alice), (theirs, _bob)] = tell_a_paused_member();
-    ours.block_on(async {
-        let helper = member("other", "helper", Key::from_bytes([7; 32])).bind("127.0.0.1:0");
-        helper.spawn().expect("it starts").0.shutdown().await;
-    });
-    thread::scope(|scope| {
-        scope.spawn(|| {
-            thread::park_timeout(PAUSE);
-            theirs.block_on(alice.closed());
-        });
-        drop(ours);
-    });
-    assert_eq!(alice.with(|talk, _| talk.undelivered()), None);
-}
-
-#[depth::large_test]
-fn an_abandoned_leave_does_not_hold_the_end_of_its_runtime_for_a_silent_peer() {
-    let [(ours, alice), _bob] = tell_a_paused_member();
-    let leave = alice.timeout(Duration::ZERO, alice.leave_within(TIMEOUT / 3));
-    ours.block_on(leave).expect_err("bob does not confirm the message");
-    let before = alice.stats().turns;
-    drop(ours);
-    // A turn takes at least 5 ms, so 4 s of silence have up to 800.
-    let turns = alice.stats().turns - before;
-    assert!(turns < 1_000, "{turns} turns");
-}
-
 #[tokio::test]
 async fn a_replaced_handler_ends_when_its_last_queued_request_is_cancelled() {
     let (cluster, _) =
@@ -201,19 +163,4 @@ async fn a_replaced_handler_ends_when_its_last_queued_request_is_cancelled() {
     cluster.timeout(Duration::from_millis(10), &mut replaced).await.expect_err("a request is queued");
     drop(queued);
     cluster.timeout(TIMEOUT / 12, replaced).await.expect("its task ends");
-}
-
-#[depth::large_test]
-fn a_member_waits_for_its_peer_although_an_earlier_runtime_of_its_thread_has_given_up() {
-    let [(earlier, _alice), _bob] = tell_a_paused_member();
-    drop(earlier);
-    let [(ours, alice), (theirs, _bob)] = tell_a_paused_member();
-    thread::scope(|scope| {
-        scope.spawn(|| {
-            thread::park_timeout(Duration::from_millis(100));
-            theirs.block_on(alice.closed());
-        });
-        drop(ours);
-    });
-    assert_eq!(alice.with(|talk, _| talk.undelivered()), None);
 }

@@ -99,7 +99,11 @@ impl Actions {
         if let Some(clean_up) = self.before_exit.get() {
             clean_up();
         }
-        process::exit(code)
+        // The exit hook would wait for the members that a bridge has imported.
+        cfg_select! {
+            unix => signal_hook::low_level::exit(code),
+            _ => process::exit(code),
+        }
     }
 
     fn exit_with_blocked_output(&self) -> ! {

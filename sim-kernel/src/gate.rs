@@ -269,6 +269,7 @@ macro_rules! system_calls {
                 signal::pthread_kill as *const (),
                 signal::pthread_sigmask as *const (),
                 signal::sigprocmask as *const (),
+                process::atexit_of_libc as *const (),
                 process::exit_of_libc as *const (),
                 process::fork_of_libc as *const (),
                 process::posix_spawn_of_libc as *const (),

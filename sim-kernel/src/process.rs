@@ -5,6 +5,7 @@ use std::ffi::CString;
 use std::ops::Range;
 use std::ptr::{null_mut, with_exposed_provenance_mut};
 use std::sync::atomic::{AtomicPtr, Ordering};
+use std::sync::{Mutex, PoisonError};
 
 use crate::calls::{Answer, Args, Errno};
 use crate::environment::Environment;
@@ -100,9 +101,35 @@ pub(crate) fn exit(kernel: &mut Turn, code: i32) -> ! {
     kernel.wait_for_ever()
 }
 
-/// `exit(3)`: without the functions of `atexit(3)`, which would end all hosts.
+/// The functions of `atexit(3)`. Each host has its own, like all statics of programs. The list of libc is that of all hosts.
+static AT_EXIT: Mutex<Vec<extern "C" fn()>> = Mutex::new(Vec::new());
+
+/// `atexit(3)`
+#[unsafe(export_name = "atexit")]
+pub(crate) extern "C" fn atexit_of_libc(function: extern "C" fn()) -> i32 {
+    unsafe extern "C" {
+        fn __cxa_atexit(function: extern "C" fn(), argument: *mut (), library: *mut ()) -> i32;
+    }
+    if Turn::take().is_none() {
+        // SAFETY: this is what `atexit` of libc does. The function ignores the argument.
+        return unsafe { __cxa_atexit(function, null_mut(), null_mut()) };
+    }
+    AT_EXIT.lock().unwrap_or_else(PoisonError::into_inner).push(function);
+    0
+}
+
+/// Calls the functions that the current host has passed to `atexit(3)`, the latest first.
+pub(crate) fn run_exit_functions() {
+    let next = || AT_EXIT.lock().unwrap_or_else(PoisonError::into_inner).pop();
+    while let Some(function) = next() {
+        function();
+    }
+}
+
+/// `exit(3)`
 #[unsafe(export_name = "exit")]
 pub(crate) unsafe extern "C" fn exit_of_libc(code: i32) -> ! {
+    run_exit_functions();
     if let Some(mut kernel) = Turn::take() {
         exit(&mut kernel, code);
     }

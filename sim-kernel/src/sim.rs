@@ -347,6 +347,7 @@ pub(crate) fn start(host: HostId, delay: Duration) {
             Ok(false) => End::Error,
             Err(panic) => End::Unwound(panic::text(&*panic)),
         };
+        crate::process::run_exit_functions();
         let mut kernel = kernel();
         kernel.judge_end(host, end);
         kernel.wait_for_ever();

@@ -11,8 +11,6 @@ use swim_core::{
     RegisterError, SeedList, ZONE, is_reserved, read_zone,
 };
 #[cfg(feature = "talk")]
-use swim_talk::internal::TalkInternals as _;
-#[cfg(feature = "talk")]
 use swim_talk::{Talk, TalkConfig};
 use tracing::warn;
 
@@ -22,6 +20,7 @@ use crate::clock::{epoch_now, seed};
 use crate::discovery::{Discovery, LookupError, LookupResult, Resolve};
 use crate::endpoint::{Endpoint, HostPort, InvalidEndpoint, OwnEndpoint, PORT, parse_member};
 use crate::events::{Events, hide_loss_reports};
+use crate::exit;
 use crate::handle::{Handle, unexpected_end};
 use crate::io::Binding;
 use crate::key::{Ban, Identity, add_identity};
@@ -30,7 +29,7 @@ use crate::outbox::Outbox;
 use crate::routes::{SystemRoutes, follow_selector, ipv4_fallback, is_interface, select_address};
 use crate::selector::Selector;
 use crate::sockets::Sockets;
-use crate::state::{LossWarning, Shared, State};
+use crate::state::{Departure, LossWarning, Shared};
 use crate::state_file::{StateFile, absolute};
 use crate::transport::{self, Transport};
 use crate::turn::{Driving, start_on};
@@ -223,7 +222,10 @@ impl<S> Builder<S> {
         self
     }
 
-    /// Binds the sockets and starts the member. It leaves the cluster when the last handle is dropped.
+    /// Binds the sockets and starts the member. It leaves the cluster when the last handle is dropped, or the process exits.
+    ///
+    /// If an earlier member of this process with the same name or port is still leaving in the background, because its
+    /// runtime has ended or its blocking handle was dropped, this first waits for it.
     ///
     /// # Errors
     ///
@@ -234,7 +236,7 @@ impl<S> Builder<S> {
         if let Some(zone) = self.zone.as_ref().filter(|zone| read_zone(zone.as_bytes()).is_none()) {
             return Err(Error::Zone(zone.clone()));
         }
-        let place = self.bind_sockets()?;
+        let place = self.bind_sockets(&name)?;
         let (mut node, state) = self.create_node(&name, &place)?;
         let Place { binding, bound, discovery, follows_address, selector, .. } = place;
         node.watch_exits();
@@ -260,12 +262,7 @@ impl<S> Builder<S> {
                 // Watches stay open, and the node limits the time of all other streams.
                 let limits = Limits { stream_time: Duration::MAX, ..Limits::default() };
                 let options = Options { limits, farewell: Some(Node::leave) };
-                let deliver = |node: &mut Node, now| {
-                    if node.unconfirmed_channels() > 0 {
-                        node.leave(now);
-                    }
-                };
-                launch.start(node, options, Some(deliver), |_| {}, run, carry)
+                launch.start(node, options, Departure::of_member(Duration::ZERO, |_, _| {}), run, carry)
             }
             #[cfg(feature = "talk")]
             Kind::Talk(run, carry, start) => start(launch, node, self.messages, run, carry),
@@ -273,7 +270,7 @@ impl<S> Builder<S> {
     }
 
     /// Reads all addresses, and binds the sockets.
-    fn bind_sockets(&self) -> Result<Place, Error> {
+    fn bind_sockets(&self, name: &Name) -> Result<Place, Error> {
         let bind = match self.transport {
             Some(addr) => OwnEndpoint::Addr(addr.into()),
             None => self.bind.as_deref().map_or(Ok(OwnEndpoint::Port(PORT)), parse_bind)?,
@@ -294,6 +291,7 @@ impl<S> Builder<S> {
             }
         }
 
+        exit::wait_for_predecessors(&self.cluster, name, |addr| bind.may_conflict_with(addr));
         let (binding, bound) = match bind {
             OwnEndpoint::Addr(addr) if self.transport.is_some() => {
                 (Binding::Carried(Outbox::default()), addr)
@@ -476,16 +474,7 @@ impl Launch {
         self.start(
             talk,
             options,
-            Some(Talk::leave_without_serving),
-            |state| {
-                state.draining = Some(|talk| talk.is_draining().into());
-                state.panic_warning = Some(|talk| {
-                    Some(format!(
-                        "a panic has ended this member before all had arrived: {}",
-                        talk.undelivered()?
-                    ))
-                });
-            },
+            Departure::of_member(config.leave_time, Talk::leave_without_serving),
             run,
             carry,
         )
@@ -495,8 +484,7 @@ impl Launch {
         self,
         machine: M,
         options: Options<M>,
-        deliver: Option<fn(&mut M, Instant)>,
-        configure: fn(&mut State<M>),
+        departure: Departure<M>,
         run: Start<S, M>,
         carry: Carry<M>,
     ) -> Result<S, Error>
@@ -504,11 +492,9 @@ impl Launch {
         M: Machine<Event: Send> + Membership + Send + 'static,
     {
         let name = machine.node().local().name().clone();
-        let (handle, events, mut driving) = start_on(machine, self.binding, self.bound, options);
+        let (handle, events, mut driving) =
+            start_on(machine, self.binding, self.bound, options, Some(departure));
         driving.has_own_thread = self.has_own_thread;
-        // If the runtime ends first, requests in progress are lost, so there is no reason to wait for them.
-        driving.farewell = Some(|member, now| member.leave_within(now, Duration::ZERO));
-        driving.deliver = deliver;
         let shared = Arc::clone(handle.shared());
         if self.follows_address {
             handle.follow_address(&self.discovery.addrs)?;
@@ -519,14 +505,13 @@ impl Launch {
         if let Some(state) = self.state {
             state.keep(&handle, SAVE_INTERVAL, |_| {})?;
         }
+        exit::register(&shared, Some((self.cluster.clone(), name.clone())));
         let _first = shared.cluster.set(self.cluster);
         shared.lock().name = Some(name);
         shared.lock().end_warning = Some(|member| {
             unexpected_end(member.node()).map(ToString::to_string).or_else(|| member.leave_warning())
         });
-        shared.lock().delivering = Some(|member| member.is_delivering().into());
         shared.lock().loss_warning = Some(LossWarning::new(M::node));
-        configure(&mut shared.lock());
         let started = run(handle.clone(), hide_loss_reports(events), driving)?;
         if let Some(carry) = carry {
             carry.into_inner().unwrap_or_else(PoisonError::into_inner)(&shared)?;

@@ -296,6 +296,16 @@ impl OwnEndpoint {
             Err(reason) => Err(reason.in_text(text)),
         }
     }
+
+    /// Returns whether a socket that is bound to `other` may keep this from being bound.
+    pub(crate) fn may_conflict_with(&self, other: &Addr) -> bool {
+        let port_of = |addr: &Addr| addr.as_ip().map(|addr| addr.port());
+        match self {
+            Self::Port(port) => port_of(other) == Some(*port),
+            Self::Addr(Addr::Ip(own)) => port_of(other) == Some(own.port()),
+            Self::Addr(own) => own == other,
+        }
+    }
 }
 
 /// Parses the endpoint of another member, for `join`.

@@ -5,7 +5,8 @@ use std::future::poll_fn;
 use std::ops::Deref;
 #[cfg(unix)]
 use std::os::fd::AsFd;
-use std::sync::{Arc, OnceLock, PoisonError, Weak};
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, PoisonError, Weak};
 use std::task::Poll;
 use std::time::Duration;
 
@@ -16,7 +17,6 @@ use swim_core::{
 
 use crate::events::{Changes, Events, Watch};
 use crate::io::Binding;
-use crate::last_drop::LastDrop;
 use crate::limits::IoStats;
 use crate::state::{Phase, Shared, State, Version};
 use crate::{Error, sockets};
@@ -48,8 +48,8 @@ const LEAVE_TIME_MAX: Duration = Duration::from_secs(365 * 24 * 3_600);
 /// | [Key-values](#key-values) | [`store`](#method.store), [`store_of`](#method.store_of) |
 /// | [Locks](#locks) | [`locks`](#method.locks) |
 ///
-/// Keep a handle for as long as the member should run: it leaves the cluster when the last clone is dropped. For a
-/// machine that you built yourself, [`Options::farewell`](crate::Options::farewell) specifies what happens then.
+/// Keep a handle for as long as the member should run: it leaves the cluster when the last clone is dropped, or
+/// the process exits. For a machine that you built yourself, [`Options::farewell`](crate::Options::farewell) specifies what happens then.
 pub struct Handle<M: Machine = Node> {
     owner: Arc<Owner<M>>,
 }
@@ -91,8 +91,6 @@ struct Owner<M: Machine> {
 /// Actions at the drop of the last handle.
 struct OnDrop<M: Machine> {
     farewell: Option<fn(&mut M, Instant)>,
-    /// Blocks while the machine leaves.
-    wait: OnceLock<fn(&LastDrop<M>)>,
 }
 
 /// # Members
@@ -433,8 +431,7 @@ impl<M: Membership> Handle<M> {
 /// # The machine and its driver
 impl<M: Machine> Handle<M> {
     pub(crate) fn new(shared: &Arc<Shared<M>>, farewell: Option<fn(&mut M, Instant)>) -> (Self, Events<M>) {
-        let owner =
-            Owner { shared: Arc::clone(shared), on_drop: Some(OnDrop { farewell, wait: OnceLock::new() }) };
+        let owner = Owner { shared: Arc::clone(shared), on_drop: Some(OnDrop { farewell }) };
         (Self { owner: Arc::new(owner) }, Events::new(Arc::clone(shared)))
     }
 
@@ -575,8 +572,8 @@ impl<M: Machine> Drop for Owner<M> {
         }
         // Now, and not after the leave: the program may exit next, or block its runtime to start the member again.
         self.shared.close_state_file();
-        if let Some(wait) = on_drop.wait.get() {
-            wait(&LastDrop(Arc::clone(&self.shared)));
+        if self.shared.is_on_thread.load(Ordering::Relaxed) {
+            self.shared.set_unattended();
         }
     }
 }
@@ -666,8 +663,8 @@ impl fmt::Debug for Value {
     }
 }
 
-/// Returns a handle that does not keep the machine running, unless that has ended. For adapters whose threads end with the
-/// process, so that `main` always has the last handle.
+/// Returns a handle that does not keep the machine running, unless that has ended. For blocking handlers, which may still
+/// send while their member leaves.
 #[must_use]
 pub fn upgrade_unowned<M: Machine>(weak: &WeakHandle<M>) -> Option<Handle<M>> {
     let shared = weak.shared.upgrade()?;
@@ -701,14 +698,6 @@ pub fn mute_leave_warning<M: Membership>(handle: &Handle<M>) {
 pub fn release_inherited_state_file<M: Machine>(handle: &Handle<M>) {
     if handle.is_forked() {
         handle.owner.shared.close_state_file();
-    }
-}
-
-/// Makes the drop of the last handle call `wait` once it has begun the leave. That handle can also be inside another value,
-/// such as a store. For adapters whose threads end with the process. Only the first call has an effect.
-pub fn on_last_drop<M: Machine>(handle: &Handle<M>, wait: fn(&LastDrop<M>)) {
-    if let Some(on_drop) = &handle.owner.on_drop {
-        let _first = on_drop.wait.set(wait);
     }
 }
 

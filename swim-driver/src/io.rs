@@ -48,8 +48,6 @@ pub(crate) struct Io {
     pub(crate) binding: Binding,
     pub(crate) streams: Streams,
     pub(crate) stats: IoStats,
-    /// Number of reads from streams that have returned data.
-    pub(crate) stream_reads: u64,
     /// Set when the driver has to look at its sources again, because there is another one or one has to be written.
     pub(crate) sources_changed: bool,
     bind_params: BindParams,
@@ -96,7 +94,6 @@ impl Io {
             source: Source::default(),
             streams: Streams::default(),
             stats: IoStats::default(),
-            stream_reads: 0,
             sources_changed: true,
             limits,
             binding_changes: 0,
@@ -230,6 +227,24 @@ impl Io {
 
 /// Input.
 impl Io {
+    /// Writes and reads each source once, whether or not it is ready.
+    pub(crate) fn poll_sources<M: Machine>(&mut self, machine: &mut M, now: Instant) -> Progress {
+        // Each turn allows one immediate write to each stream.
+        self.stats.turns += 1;
+        let mut has_more = self.receive(machine, now) == Progress::More;
+        let _ = self.accept(machine, now);
+        let streams: Vec<StreamId> = self.streams.iter().map(|(id, _)| id).collect();
+        for stream in streams {
+            if self.streams.get(stream).is_some_and(Stream::wants_to_write) {
+                has_more |= self.write(machine, now, stream) == Progress::More;
+            }
+            if self.streams.get(stream).is_some_and(Stream::wants_to_read) {
+                has_more |= self.read(machine, now, stream, false) == Progress::More;
+            }
+        }
+        if has_more { Progress::More } else { Progress::Drained }
+    }
+
     pub(crate) fn receive<M: Machine>(&mut self, machine: &mut M, now: Instant) -> Progress {
         let Some(socket) = self.datagrams().cloned() else { return Progress::Drained };
         for _ in 0..DATAGRAMS_AT_ONCE {
@@ -320,7 +335,6 @@ impl Io {
         reports_end: bool,
     ) -> Progress {
         let step = self.streams.read(stream, &mut self.buffer);
-        self.stream_reads += u64::from(matches!(step, Step::Data(_)));
         let is_drained = matches!(step, Step::Data(len) if len < self.buffer.len());
         let progress = self.handle_step(machine, now, stream, step);
         if is_drained && reports_end { Progress::Drained } else { progress }

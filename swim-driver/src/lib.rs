@@ -44,7 +44,8 @@
 //!
 //! Besides a member, this crate drives any other [`Machine`]. It has no runtime: adapters provide a
 //! [`Runtime`]. It starts threads only for [`drive_on_thread`], to resolve the host names of members to join, because
-//! the system's resolver blocks, to notice a new address of the host, and to save the state.
+//! the system's resolver blocks, to notice a new address of the host, to save the state, and to leave when the
+//! process exits or the runtime ends.
 
 // Rustdoc lists the methods of `Handle` in the order of these modules, so the common ones come first.
 mod handle;
@@ -56,15 +57,16 @@ mod budget;
 mod builder;
 mod channel;
 mod clock;
+mod departure;
 mod discovery;
 mod endpoint;
 mod error;
 mod events;
+mod exit;
 pub mod exports;
 mod io;
 mod key;
 mod key_text;
-mod last_drop;
 mod limits;
 mod lock;
 mod outbox;
@@ -112,19 +114,15 @@ pub mod internal {
     pub use crate::discovery::*;
     pub use crate::events::hide_loss_reports;
     pub use crate::handle::{
-        end_leave, leave_by_deadline, mute_leave_warning, on_last_drop, release_inherited_state_file,
-        upgrade_unowned,
+        end_leave, leave_by_deadline, mute_leave_warning, release_inherited_state_file, upgrade_unowned,
     };
     pub use crate::key_text::*;
-    pub use crate::last_drop::LastDrop;
     pub use crate::routes::*;
     pub use crate::selector::*;
     pub use crate::sockets::can_reach;
     pub use crate::state_file::*;
     pub use crate::system::files::private;
     #[cfg(feature = "talk")]
-    pub use crate::talk::{
-        serve::{requests_for_handler, with_token},
-        store::stores_ready_once_joined,
-    };
+    pub use crate::talk::{serve::requests_for_handler, store::stores_ready_once_joined};
+    pub use crate::turn::prepare_thread;
 }

@@ -9,7 +9,7 @@ use swim_core::{Instant, Machine, MetricKind, Metrics, Node};
 pub struct Options<M: Machine = Node> {
     /// Limits for its streams.
     pub limits: Limits,
-    /// Called when the last handle is dropped. With `Some(Node::leave)`, a node leaves the cluster and ends after it
+    /// Called when the last handle is dropped, or on an adapter when the runtime or the process ends. With `Some(Node::leave)`, a node leaves the cluster and ends after it
     /// has notified the others. With `None`, the default, it ends immediately, as in a crash.
     pub farewell: Option<fn(&mut M, Instant)>,
 }

@@ -69,25 +69,38 @@ pub(crate) struct Guard<'a, T: Locked> {
     deferred: DeferredWakes,
 }
 
+/// Identifies a running thread. It is faster than `thread::current().id()`, and also works while the thread exits.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) struct ThreadId(usize);
+
+impl ThreadId {
+    pub(crate) fn current() -> Self {
+        thread_local! { static LOCAL: u8 = const { 0 } }
+        Self(LOCAL.with(|local| ptr::from_ref(local).addr()))
+    }
+}
+
 impl<T: Locked> Lock<T> {
     pub(crate) fn new(state: T) -> Self {
         Self { next: Mutex::new(()), state: Mutex::new(state), holder: AtomicUsize::new(0) }
     }
 
+    pub(crate) fn is_held_by(&self, thread: ThreadId) -> bool {
+        self.holder.load(Ordering::Relaxed) == thread.0
+    }
+
     /// Panics if this thread already holds the lock, instead of waiting forever.
     pub(crate) fn lock(&self) -> Guard<'_, T> {
-        // Its address identifies the thread, faster than `thread::current().id()`.
-        thread_local! { static LOCAL: u8 = const { 0 } }
-        let this = LOCAL.with(|local| ptr::from_ref(local).addr());
+        let this = ThreadId::current();
         assert!(
-            self.holder.load(Ordering::Relaxed) != this,
+            !self.is_held_by(this),
             "a function that runs on the machine, such as one for `with` or `Dest::Where`, uses a handle or its events; \
              it can use its arguments, or values that were read before"
         );
         let next = self.next.lock().unwrap_or_else(PoisonError::into_inner);
         let state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         drop(next);
-        self.holder.store(this, Ordering::Relaxed);
+        self.holder.store(this.0, Ordering::Relaxed);
         Guard {
             was_panicking: thread::panicking(),
             holder: &self.holder,

@@ -11,7 +11,7 @@ use swim_core::{Addr, StreamId, Transmit};
 use crate::limits::Limits;
 
 /// Sends a datagram through any transport.
-pub(crate) type Sender = Box<dyn Fn(SocketAddr, &[u8]) + Send + Sync>;
+pub(crate) type Sender = Arc<dyn Fn(SocketAddr, &[u8]) + Send + Sync>;
 
 /// Maximum number of datagrams that wait for the transport. They are few unless its runtime has ended.
 const DATAGRAMS_MAX: usize = 4_096;

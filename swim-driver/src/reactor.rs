@@ -5,8 +5,7 @@ use std::future::{Future, poll_fn};
 use std::io;
 use std::mem;
 use std::pin::Pin;
-use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll, Wake, Waker, ready};
 use std::thread;
 use std::time::{Duration, Instant as StdInstant};
@@ -16,6 +15,8 @@ use swim_core::{Instant, Machine};
 
 use crate::budget;
 use crate::clock::Clock;
+use crate::departure::depart_on_thread;
+use crate::exit;
 use crate::io::{Progress, SourcesVersion};
 use crate::process::Process;
 use crate::state::Runtime;
@@ -60,17 +61,6 @@ pub trait Reactor: Send + Sync + 'static {
     fn spend_budget(units: u32) {
         budget::spend_on_thread(units);
     }
-
-    /// Returns whether the runtime drops all its tasks, as at the end of `main`.
-    fn is_shut_down(&self) -> bool {
-        false
-    }
-
-    /// Returns a number that differs between the runtimes of a process. Without one, a member that ends with its runtime
-    /// assumes that its peers end with it, and gives up soon if they are silent.
-    fn runtime_id(&self) -> Option<u64> {
-        None
-    }
 }
 
 /// A socket registered with a runtime, which reports when it is ready.
@@ -110,44 +100,16 @@ impl<R: Reactor> Runtime for R {
             timer.await;
         })
     }
-
-    fn has_ended(&self) -> bool {
-        self.is_shut_down()
-    }
-}
-
-/// The runtime of a program whose member has its own thread, and so does not end with it.
-struct TasksOnly<R>(R);
-
-impl<R: Reactor> Runtime for TasksOnly<R> {
-    fn spawn(&self, task: Pin<Box<dyn Future<Output = ()> + Send>>) {
-        self.0.spawn(task);
-    }
-
-    fn sleep(&self, time: Duration) -> Pin<Box<dyn Future<Output = ()> + Send>> {
-        self.0.sleep(time)
-    }
 }
 
 /// Drives a machine in a task of the current runtime. The handles of the machine use the same runtime.
 pub fn drive<R: Reactor, M: Machine<Event: Send> + Send + 'static>(mut driving: Driving<M>) {
     driving.run_on(R::current());
     driving.shared.budget.set(R::poll_budget, R::spend_budget);
-    driving.runtime_id = R::current().runtime_id();
-    driving.drivers_in_runtime = driving.runtime_id.map(count_driver);
+    driving.depart_on_thread = Some(depart_on_thread);
+    exit::register(&driving.shared, None);
     let alarm = Alarm::<R>::new(driving.clock());
     R::current().start(run(driving, alarm));
-}
-
-/// Counts a new driver of a runtime. Returns the counter, which lasts for as long as one of its drivers does.
-fn count_driver(runtime: u64) -> Arc<AtomicUsize> {
-    static COUNTERS: Mutex<BTreeMap<u64, Weak<AtomicUsize>>> = Mutex::new(BTreeMap::new());
-    let mut counters = COUNTERS.lock().unwrap_or_else(PoisonError::into_inner);
-    counters.retain(|_, counter| counter.strong_count() > 0);
-    let counter = counters.get(&runtime).and_then(Weak::upgrade).unwrap_or_default();
-    counters.insert(runtime, Arc::downgrade(&counter));
-    counter.fetch_add(1, Ordering::Relaxed);
-    counter
 }
 
 /// Like [`drive`], on a new thread, where `block_on` runs a future to its end and watches sockets and timers. The tasks of
@@ -160,8 +122,9 @@ pub fn drive_on_thread<R: Reactor, M: Machine<Event: Send> + Send + 'static>(
     driving: Driving<M>,
     block_on: impl FnOnce(Pin<Box<dyn Future<Output = ()> + Send>>) + Send + 'static,
 ) -> io::Result<()> {
-    driving.run_on(TasksOnly(R::current()));
+    driving.run_on(R::current());
     driving.shared.budget.set(R::poll_budget, R::spend_budget);
+    exit::register(&driving.shared, None);
     let driver = Box::pin(async {
         // Created here, because the timer belongs to the runtime of the new thread.
         let alarm = Alarm::<R>::new(driving.clock());
@@ -177,7 +140,7 @@ async fn run<M: Machine, R: Reactor>(driving: Driving<M>, mut alarm: Alarm<R>) {
     // If the runtime ends first, it drops this future, and with it these variables in the same order.
     drop(sockets);
     drop(alarm);
-    drop(driving); // leaves the cluster if the machine still runs, and notifies the tasks that wait for its end
+    drop(driving); // lets a machine leave that still runs, and notifies the tasks that wait for its end
 }
 
 /// Repeats the five steps, and is ready when the machine has ended.

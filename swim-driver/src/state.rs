@@ -5,7 +5,7 @@ use std::mem;
 use std::ops::{Deref, DerefMut};
 use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::pin::Pin;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::task::{Wake, Waker};
 use std::thread::{self, Thread};
@@ -18,7 +18,7 @@ use crate::budget::Budget;
 use crate::clock::Time;
 use crate::io::Io;
 use crate::limits::IoStats;
-use crate::lock::{DeferredWakes, Guard, Lock, Locked, Subject, Waiter, Waiters};
+use crate::lock::{DeferredWakes, Guard, Lock, Locked, Subject, ThreadId, Waiter, Waiters};
 use crate::outbox::Sender;
 use crate::process::Process;
 
@@ -30,11 +30,6 @@ pub trait Runtime: Send + Sync {
 
     /// Returns a future that is ready after `time`, counted from this call.
     fn sleep(&self, time: Duration) -> Pin<Box<dyn Future<Output = ()> + Send>>;
-
-    /// Returns whether the runtime drops all its tasks, as at the end of `main`, and the member ends with them.
-    fn has_ended(&self) -> bool {
-        false
-    }
 }
 
 pub(crate) struct Shared<M: Machine> {
@@ -54,6 +49,12 @@ pub(crate) struct Shared<M: Machine> {
     /// Set with it; see `StateFile::save_now`.
     pub(crate) state_file_saver: OnceLock<StateWrite<M>>,
     pub(crate) process: Process,
+    /// `None` if the machine does not leave, but ends as in a crash.
+    pub(crate) departure: Option<Departure<M>>,
+    /// Set if the machine has a thread, and its program no runtime.
+    pub(crate) is_on_thread: AtomicBool,
+    /// Set once it leaves on a thread, and the program has no way to wait for that.
+    is_unattended: AtomicBool,
 }
 
 type StateWrite<M> = Box<dyn Fn(&Shared<M>) + Send + Sync>;
@@ -89,12 +90,13 @@ pub(crate) struct State<M: Machine> {
     pub(crate) name: Option<Name>,
     /// Returns the warning to log if the machine has ended unexpectedly.
     pub(crate) end_warning: Option<fn(&M) -> Option<String>>,
-    /// Returns 1 while the machine leaves and waits for its messages, and otherwise 0.
-    pub(crate) delivering: Option<fn(&M) -> u64>,
-    /// Likewise, while it leaves and waits for anything before the announcement.
-    pub(crate) draining: Option<fn(&M) -> u64>,
-    /// Returns the warning to log if a panic ends the machine with undelivered messages.
-    pub(crate) panic_warning: Option<fn(&M) -> Option<String>>,
+    /// Set once the machine leaves because its process exits, or its driver is gone.
+    pub(crate) is_departing: bool,
+    /// The claims that the program holds or waits for, each with the thread that has last used it.
+    #[cfg(feature = "talk")]
+    pub(crate) claims: BTreeMap<u64, (swim_talk::ClaimId, ThreadId)>,
+    /// Releases those of a thread. Set once locks are enabled.
+    pub(crate) release_leases: Option<fn(&mut Self, Instant, ThreadId)>,
     /// Time of a turn that a task needs, although the machine has no deadline then.
     pub(crate) alarm: Option<Instant>,
     /// Returns the next warning of the machine for the log.
@@ -162,6 +164,19 @@ pub(crate) struct Handler {
     pub(crate) is_replaced: Arc<std::sync::atomic::AtomicBool>,
 }
 
+/// How a machine leaves.
+pub(crate) struct Departure<M> {
+    pub(crate) leave: fn(&mut M, Instant),
+    /// Shortens the leave.
+    pub(crate) leave_within: fn(&mut M, Instant, Duration),
+    /// Ends the wait for requests.
+    pub(crate) stop_serving: fn(&mut M, Instant),
+    /// Returns whether the leave only waits for confirmations.
+    pub(crate) is_announcing: fn(&M) -> bool,
+    /// Maximum time for requests and messages.
+    pub(crate) time: Duration,
+}
+
 /// A number that changes, and its last known value.
 pub(crate) struct Version<M> {
     pub(crate) current: fn(&M) -> u64,
@@ -210,9 +225,10 @@ impl<M: Machine> Shared<M> {
             farewell: None,
             name: None,
             end_warning: None,
-            delivering: None,
-            draining: None,
-            panic_warning: None,
+            is_departing: false,
+            #[cfg(feature = "talk")]
+            claims: BTreeMap::new(),
+            release_leases: None,
             alarm: None,
             next_warning: None,
             loss_warning: None,
@@ -232,6 +248,9 @@ impl<M: Machine> Shared<M> {
             state_file_closer: OnceLock::new(),
             state_file_saver: OnceLock::new(),
             process: Process::default(),
+            departure: None,
+            is_on_thread: AtomicBool::new(false),
+            is_unattended: AtomicBool::new(false),
         }
     }
 
@@ -245,6 +264,18 @@ impl<M: Machine> Shared<M> {
     /// Returns `None` in a forked process. A thread of the parent may have held the lock at the fork.
     pub(crate) fn lock_unless_forked(&self) -> Option<Guard<'_, State<M>>> {
         (!self.process.is_forked()).then(|| self.state.lock())
+    }
+
+    pub(crate) fn is_locked_by(&self, thread: ThreadId) -> bool {
+        self.state.is_held_by(thread)
+    }
+
+    pub(crate) fn set_unattended(&self) {
+        self.is_unattended.store(true, Ordering::Relaxed);
+    }
+
+    pub(crate) fn is_unattended(&self) -> bool {
+        self.is_unattended.load(Ordering::Relaxed)
     }
 
     /// Writes the state file for the last time and unlocks it, unless that is done. Blocks until it is. A forked process
@@ -457,11 +488,6 @@ impl<M: Machine> State<M> {
         {
             self.deferred.wake([reader]);
         }
-    }
-
-    /// Returns whether the machine leaves, and waits until its messages have arrived.
-    pub(crate) fn is_delivering(&self) -> bool {
-        !self.has_ended() && self.delivering.is_some_and(|delivering| delivering(&self.machine) == 1)
     }
 
     pub(crate) fn has_ended(&self) -> bool {

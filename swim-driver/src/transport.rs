@@ -127,7 +127,7 @@ where
     if let Some((outbox, limits)) = carried {
         let transport = Arc::new(transport);
         let sender = Arc::clone(&transport);
-        shared.lock().last_sender = Some(Box::new(move |to, datagram| sender.send(to, datagram)));
+        shared.lock().last_sender = Some(Arc::new(move |to, datagram| sender.send(to, datagram)));
         let carrier = Carrier { transport, shared: Arc::clone(shared), outbox, limits };
         runtime.spawn(Box::pin(Arc::new(carrier).run()));
     }

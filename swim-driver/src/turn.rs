@@ -1,41 +1,25 @@
 //! Driving a machine: in turns by an adapter, or step by step by a simulator.
 
-use std::cell::Cell;
 use std::fmt;
 use std::mem;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::Ordering;
 use std::task::{Context, Poll, Waker};
-use std::thread;
-use std::time::{Duration, Instant as StdInstant};
 
 use socket2::Socket;
 use swim_core::{Addr, Instant, Machine, StreamId};
 
-use crate::clock::{Clock, Time, monotonic};
+use crate::clock::{Clock, Time};
+use crate::departure::Cause;
 use crate::events::Events;
+use crate::exit;
 use crate::handle::Handle;
 use crate::io::{Binding, Io, Progress, SourcesVersion};
 use crate::limits::Options;
 use crate::lock::Guard;
-use crate::outbox::Request;
-use crate::outbox::Sender;
 use crate::sockets::Sockets;
-use crate::state::{Phase, Runtime, Shared, State};
+use crate::state::{Departure, Phase, Runtime, Shared, State};
 use crate::streams::Stream;
-
-/// Maximum time to leave after the runtime has ended. Other members confirm within two or three rounds of gossip.
-const LEAVE_MAX: Duration = Duration::from_secs(3);
-/// Time without a datagram after which no other member is expected to respond.
-const SILENCE_MAX: Duration = Duration::from_millis(300);
-/// Time in which a member that is not on a loopback address must get any input, if it has messages to deliver and shares
-/// its runtime. Longer than the interval of probes, whose acks count.
-const FIRST_INPUT_MAX: Duration = Duration::from_millis(1_500);
-/// The same for the only member of its runtime: as long as a join or a leave waits without progress. The machine's own limit
-/// is not enough, because the program may have abandoned a much longer `leave_within`.
-const SOLE_INPUT_MAX: Duration = Duration::from_secs(4);
-/// Time between two turns while a machine leaves without a runtime.
-const LEAVE_INTERVAL: Duration = Duration::from_millis(5);
 
 /// Prepares a machine to be driven. Its clock starts now, at [`Instant::ZERO`].
 pub fn start<M: Machine>(
@@ -44,7 +28,13 @@ pub fn start<M: Machine>(
     options: Options<M>,
 ) -> (Handle<M>, Events<M>, Driving<M>) {
     let local_addr = sockets.local_addr().clone();
-    start_on(machine, Binding::Bound(sockets), local_addr, options)
+    start_on(
+        machine,
+        Binding::Bound(sockets),
+        local_addr,
+        options,
+        options.farewell.map(Departure::with_farewell),
+    )
 }
 
 pub(crate) fn start_on<M: Machine>(
@@ -52,41 +42,35 @@ pub(crate) fn start_on<M: Machine>(
     binding: Binding,
     local_addr: Addr,
     options: Options<M>,
+    departure: Option<Departure<M>>,
 ) -> (Handle<M>, Events<M>, Driving<M>) {
     let (io, clock) = (Box::new(Io::new(binding, &local_addr, options.limits)), Clock::start());
     let phase = Phase::Running { io, driver: None, sleeps_until: Instant::ZERO };
-    let shared = Arc::new(Shared::new(Some(machine), phase, Time::System(clock), local_addr));
+    let mut shared = Shared::new(Some(machine), phase, Time::System(clock), local_addr);
+    shared.departure = departure;
+    let shared = Arc::new(shared);
     let (handle, events) = Handle::new(&shared, options.farewell);
-    (
-        handle,
-        events,
-        Driving {
-            shared,
-            clock,
-            has_own_thread: false,
-            farewell: options.farewell,
-            deliver: None,
-            runtime_id: None,
-            drivers_in_runtime: None,
-        },
-    )
+    (handle, events, Driving { shared, clock, has_own_thread: false, depart_on_thread: None })
+}
+
+/// Precedes the start of a thread that drives a machine for a program without a runtime.
+pub fn prepare_thread<M: Machine<Event: Send> + Send + 'static>(driving: &Driving<M>) {
+    driving.shared.is_on_thread.store(true, Ordering::Relaxed);
+    exit::register(&driving.shared, None);
 }
 
 /// Held by the task or thread that drives a machine. Dropping it shuts the machine down and notifies the tasks that
-/// wait for that, so an adapter has to close its own descriptors first.
+/// wait for that, so an adapter has to close its own descriptors first. If a member still runs then, the drop blocks until it has
+/// left.
 pub struct Driving<M: Machine> {
     pub(crate) shared: Arc<Shared<M>>,
     pub(crate) clock: Clock,
     pub(crate) has_own_thread: bool,
-    /// Makes the machine leave if its runtime ends before it.
-    pub(crate) farewell: Option<fn(&mut M, Instant)>,
-    /// Precedes that: makes the machine leave once its messages have arrived.
-    pub(crate) deliver: Option<fn(&mut M, Instant)>,
-    /// See [`Reactor::runtime_id`](crate::Reactor::runtime_id).
-    pub(crate) runtime_id: Option<u64>,
-    /// Number of drivers in its runtime, including this one and those that the end of the runtime has dropped; `None` if unknown.
-    pub(crate) drivers_in_runtime: Option<Arc<AtomicUsize>>,
+    /// Set for a task, whose drop must not block.
+    pub(crate) depart_on_thread: Option<DepartOnThread<M>>,
 }
+
+type DepartOnThread<M> = fn(&Arc<Shared<M>>) -> bool;
 
 /// A socket that an adapter waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -167,140 +151,29 @@ impl<M: Machine> Driving<M> {
     pub fn clock(&self) -> Clock {
         self.clock
     }
-
-    /// Drives a machine whose runtime has ended until its messages have arrived, or it gives up.
-    fn deliver(&self) {
-        let has_sockets =
-            matches!(&self.shared.lock().phase, Phase::Running { io, .. } if io.outbox().is_none());
-        let Some(deliver) = self.deliver.filter(|_| has_sockets && !thread::panicking()) else { return };
-        if self.shared.while_lent(deliver).is_none() || !self.shared.lock().is_delivering() {
-            return;
-        }
-        let is_alone =
-            self.drivers_in_runtime.as_ref().is_some_and(|count| count.load(Ordering::Relaxed) == 1);
-        let is_remote = self.shared.local_addr.as_ip().is_some_and(|addr| !addr.ip().is_loopback());
-        let patience = match (is_alone, is_remote) {
-            (true, _) => SOLE_INPUT_MAX,
-            // The receivers may be members of the same runtime, which no longer respond.
-            (false, true) => FIRST_INPUT_MAX,
-            (false, false) => SILENCE_MAX,
-        };
-        let mut silence = Silence::resume(self.runtime_id, monotonic());
-        let mut first_inputs = None;
-        while let Some(mut turn) = self.turn(Waker::noop()) {
-            turn.poll_sources();
-            turn.settle();
-            // What the first turn has received is no response.
-            let inputs = turn.io().map(|io| io.stats.datagrams_received + io.stream_reads);
-            silence.until = monotonic();
-            if *first_inputs.get_or_insert(inputs) != inputs {
-                silence.since = silence.until;
-            }
-            if !turn.state.is_delivering() || silence.until - silence.since > patience {
-                break;
-            }
-            drop(turn);
-            thread::park_timeout(LEAVE_INTERVAL);
-        }
-        SILENCE.set(Some(silence));
-    }
-
-    /// Makes a machine leave that still runs although its runtime has ended, and drives it for as long as other members
-    /// respond. Over a transport it only sends datagrams, because everything else needs the runtime.
-    fn leave(&self, sender: Option<&Sender>) {
-        // Without a turn, no other member knows it, unless the tasks of a transport have carried its join.
-        let is_known = (sender.is_some() || self.shared.lock().stats().turns > 0) && !thread::panicking();
-        let Some(farewell) = self.farewell.filter(|_| is_known) else { return };
-        if self.shared.while_lent(farewell).is_none() {
-            return;
-        }
-        let started = monotonic();
-        let mut silence = Silence::resume(self.runtime_id, started);
-        let mut received = None;
-        while let Some(mut turn) = self.turn(Waker::noop()) {
-            turn.poll_sources();
-            let outbox = turn.io().and_then(Io::outbox).cloned();
-            // The machine would wait for its links to close.
-            for stream in outbox.as_ref().map(|outbox| outbox.lock().streams()).unwrap_or_default() {
-                turn.fail(Source::Stream(stream));
-            }
-            let has_left = turn.settle().is_none();
-            silence.until = monotonic();
-            // What the first turn has received is no response.
-            let count = turn.io().map(|io| io.stats.datagrams_received);
-            if has_left || received.is_some_and(|before| before != count) {
-                silence.since = silence.until;
-            }
-            received = Some(count);
-            drop(turn);
-            if let (Some(send), Some(outbox)) = (sender, &outbox) {
-                while let Some(request) = outbox.next_request(Waker::noop()) {
-                    if let Request::Send(to, datagram) = request {
-                        send(to, &datagram);
-                    }
-                }
-            }
-            if has_left || silence.until - silence.since > SILENCE_MAX || silence.until - started > LEAVE_MAX
-            {
-                break;
-            }
-            thread::park_timeout(LEAVE_INTERVAL);
-        }
-        SILENCE.set(Some(silence));
-    }
-}
-
-/// Time without a datagram from other members, while one leaves without a runtime.
-#[derive(Clone, Copy)]
-struct Silence {
-    runtime_id: Option<u64>,
-    since: StdInstant,
-    until: StdInstant,
-}
-
-impl Silence {
-    /// Continues the silence of the member that has just left on this thread, or starts a new one. A later runtime does not
-    /// inherit it: its members would give up before any peer could respond.
-    fn resume(runtime_id: Option<u64>, now: StdInstant) -> Self {
-        match SILENCE.take() {
-            Some(previous) if previous.runtime_id == runtime_id && now - previous.until < LEAVE_MAX => {
-                previous
-            }
-            _ => Self { runtime_id, since: now, until: now },
-        }
-    }
-}
-
-thread_local! {
-    /// The silence when the last member left on this thread. The members of a runtime end one after the other. If they
-    /// only have each other, the first one waits for a response, and the next ones do not wait again.
-    static SILENCE: Cell<Option<Silence>> = const { Cell::new(None) };
 }
 
 impl<M: Machine> Drop for Driving<M> {
     /// Completes the shutdown of a machine, after the adapter has closed its descriptors.
     fn drop(&mut self) {
-        if !self.shared.process.is_forked() {
-            // No member waits for one that has ended before the runtime. This precedes `close`, after which a task may start the
-            // next member.
-            if let Some(drivers) = &self.drivers_in_runtime
-                && self.shared.lock().has_ended()
-            {
-                drivers.fetch_sub(1, Ordering::Relaxed);
-            }
-            // Bound first, so that the transport is dropped without the lock.
-            let sender = self.shared.lock().last_sender.take();
-            if thread::panicking() {
-                // It gets no time to leave, and so no warning of a leave.
-                let mut state = self.shared.lock();
-                state.end_warning = state.panic_warning.or(state.end_warning);
-            }
-            self.deliver();
-            self.leave(sender.as_ref());
-            // Under a lock of its own, so that its warning is logged before a task can see the end.
-            self.shared.lock().end();
-            self.shared.lock().close();
+        let Some(state) = self.shared.lock_unless_forked() else { return };
+        let is_leaving = !state.has_ended() && self.shared.departure.is_some();
+        let (has_transport, has_run) = (state.last_sender.is_some(), state.stats().turns > 0);
+        drop(state);
+        // A transport may need the thread of its runtime to send.
+        let depart_on_thread = self.depart_on_thread.filter(|_| is_leaving && !has_transport);
+        if depart_on_thread.is_some_and(|depart| depart(&self.shared)) {
+            return;
         }
+        // Without a turn, no other member knows it, unless the tasks of a transport have carried its join.
+        if has_run || has_transport {
+            self.shared.depart(Cause::DriverDropped);
+        }
+        // Under a lock of its own, so that its warning is logged before a task can see the end.
+        self.shared.lock().end();
+        // Bound first, so that the transport is dropped without the lock.
+        let _sender = self.shared.lock().last_sender.take();
+        self.shared.lock().close();
     }
 }
 
@@ -352,18 +225,6 @@ impl<M: Machine> Turn<'_, M> {
         let deadline = if mem::take(&mut io.sources_changed) { self.now } else { deadline };
         *sleeps_until = deadline;
         Some(deadline)
-    }
-
-    /// Writes and reads each source once, whether or not it is ready.
-    fn poll_sources(&mut self) {
-        let sources: Vec<Source> = self.sources().map(|(source, _)| source).collect();
-        for source in sources {
-            let _ = self.write(source);
-            // A stream that the peer has finished would report that again.
-            if self.interest(source).read {
-                let _ = self.read(source);
-            }
-        }
     }
 
     /// Returns the time at which the turn began.

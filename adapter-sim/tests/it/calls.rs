@@ -339,7 +339,10 @@ fn a_request_is_lost_if_the_end_of_main_drops_its_handler_and_refused_if_the_pro
         cluster.exits = true;
         cluster.spawn("server", move |cluster| async move {
             let request = cluster.requests(&ROWS, SubscribeOptions::new())?.next().await.unwrap();
-            if !drops {
+            if drops {
+                drop(request);
+                cluster.sleep(secs(1)).await;
+            } else {
                 cluster.spawn(request.run(|_, _| pending()));
                 cluster.sleep(millis(100)).await;
             }

@@ -155,7 +155,12 @@ pub(crate) fn run_far_member(name: &str, addr: SocketAddr, seeds: &[SocketAddr])
     let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
     let _entered = runtime.enter();
     let far = start_member(name, &addr.to_string(), seeds, Default::default())?;
-    let _locks = program::serve(&far, || process::exit(0))?;
+    let crashing = far.clone();
+    let _locks = program::serve(&far, move || {
+        // Otherwise it would leave.
+        crashing.abort();
+        process::exit(0)
+    })?;
     io::copy(&mut io::stdin(), &mut io::sink())?;
     Ok(())
 }

@@ -1,5 +1,6 @@
 //! Differences between operating systems. The rest of this crate is the same on all of them.
 
+mod at_exit;
 pub(crate) mod files;
 #[cfg(all(feature = "server", target_os = "linux"))]
 mod sock_diag;
@@ -8,6 +9,7 @@ mod unix;
 #[cfg(windows)]
 mod windows;
 
+pub(crate) use at_exit::at_exit;
 #[cfg(all(feature = "server", target_os = "linux"))]
 pub(crate) use sock_diag::sockets_with_unread_datagrams;
 #[cfg(unix)]

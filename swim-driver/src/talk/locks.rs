@@ -16,7 +16,8 @@ use super::Tasks;
 use super::voter_file::VoterFile;
 use crate::clock::{SuspendDetector, Time};
 use crate::handle::Handle;
-use crate::state::Shared;
+use crate::lock::ThreadId;
+use crate::state::{Shared, State};
 
 /// Interval for checking whether the host was suspended. No timer of the driver counts that time.
 const SUSPEND_CHECK: Duration = Duration::from_millis(100);
@@ -101,6 +102,7 @@ impl Handle<Talk> {
         }
         let mut state = shared.lock();
         state.log_warnings();
+        state.release_leases = Some(release_leases);
         if config.keeps_waiting {
             state.machine.keep_waiting_for_locks();
         }
@@ -209,6 +211,7 @@ impl Locks {
             let id = shared
                 .while_running(|talk, now| talk.claim_lock(now, name, deadline.map(|at| at.since(now))));
             let id = id.unwrap_or(Err(LockError::Leaving))?;
+            shared.lock().claims.insert(id.number(), (id, ThreadId::current()));
             let claim = Arc::new(Claim { shared: Arc::clone(shared), id, tasks: Arc::default() });
             // Releases the claim if this future is dropped.
             let mut lease = Lease { claim, name: name.into(), token: 0, _cluster: self.cluster.clone() };
@@ -228,7 +231,8 @@ impl Locks {
 
 /// A held lock. The member renews it in the background, and dropping this releases it.
 ///
-/// Drop it only after all work under it has ended, and before the member leaves.
+/// Drop it only after all work under it has ended, and before the member leaves. A thread that exits the process releases
+/// the leases that it was the last to acquire or check.
 #[must_use = "dropping a lease releases its lock"]
 pub struct Lease {
     claim: Arc<Claim>,
@@ -311,10 +315,19 @@ impl Drop for Lease {
     fn drop(&mut self) {
         let Claim { shared, id, tasks } = &*self.claim;
         if !shared.process.is_forked() {
+            shared.lock().claims.remove(&id.number());
             shared.while_lent(|talk, now| talk.release_claim(now, *id));
             shared.stop_waiting(id.number());
             tasks.wake_by_ref();
         }
+    }
+}
+
+/// Releases the leases of a thread that exits the process, and so will neither drop them nor work under them. Other threads
+/// run on during the leave, and have to drop theirs.
+fn release_leases(state: &mut State<Talk>, now: Instant, exiting: ThreadId) {
+    for (_, (claim, _)) in state.claims.extract_if(.., |_, (_, thread)| *thread == exiting) {
+        state.machine.release_claim(now, claim);
     }
 }
 
@@ -332,6 +345,9 @@ impl Claim {
         let Some(mut state) = self.shared.lock_unless_forked().filter(|state| !state.has_ended()) else {
             return ended;
         };
+        if let Some((_, thread)) = state.claims.get_mut(&self.id.number()) {
+            *thread = ThreadId::current();
+        }
         state.check_clock(self.shared.clock.now());
         // After the check, so that a delay within it counts.
         let now = self.shared.clock.now();

@@ -6,6 +6,7 @@ use std::pin::{Pin, pin};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll, ready};
+use std::time::Duration;
 
 use futures_core::Stream;
 use swim_core::{MemberId, RegisterError};
@@ -19,6 +20,9 @@ use super::{Tasks, trace_message};
 use crate::handle::Handle;
 use crate::state::Shared;
 use crate::tasks::Task;
+
+/// Time between the drop of a request and its refusal. It covers the destructors between the end of `main` and that of its runtime.
+const REFUSAL_DELAY: Duration = Duration::from_millis(100);
 
 /// # Services
 ///
@@ -160,7 +164,8 @@ pub struct Requests<Q, A, F = Postcard> {
     is_replaced: Option<Arc<AtomicBool>>,
 }
 
-/// A request that waits for a response. Dropping it refuses the request.
+/// A request that waits for a response. Dropping it refuses the request: on Tokio and smol after 0.1 s, unless the process exits
+/// by then.
 pub struct Incoming<Q, A, F = Postcard> {
     value: Q,
     pending: PendingRequest<A, F>,
@@ -199,7 +204,6 @@ impl<Q, A, F: Format<Q> + Format<A>> Requests<Q, A, F> {
                         is_answered: false,
                         has_waited: AtomicBool::new(false),
                         tasks: OnceLock::new(),
-                        token: None,
                     };
                     return Poll::Ready(Some(Incoming { value, pending }));
                 }
@@ -230,13 +234,6 @@ pub fn requests_for_handler<Q, A, F: Format<Q> + Format<A>>(
     rules: SubscribeOptions,
 ) -> Result<Requests<Q, A, F>, RegisterError> {
     handle.open_service(topics, rules, !topics.is_empty())
-}
-
-/// Keeps `token` until the request is answered or dropped. For adapters that count the requests of a thread.
-#[must_use]
-pub fn with_token<Q, A, F>(mut request: Incoming<Q, A, F>, token: Arc<()>) -> Incoming<Q, A, F> {
-    request.pending.token = Some(token);
-    request
 }
 
 impl<Q, A, F: Format<A>> Incoming<Q, A, F> {
@@ -335,8 +332,6 @@ struct PendingRequest<A, F> {
     has_waited: AtomicBool,
     /// Those that share the request, and wait for its cancellation or for room. Most requests have none.
     tasks: OnceLock<Arc<Tasks>>,
-    /// See [`with_token`].
-    token: Option<Arc<()>>,
 }
 
 impl<A, F: Format<A>> PendingRequest<A, F> {
@@ -380,12 +375,8 @@ impl<A, F> PendingRequest<A, F> {
 
 impl<A, F> Drop for PendingRequest<A, F> {
     fn drop(&mut self) {
-        // A refusal would blame the handler for the end of the runtime, and is never retried. The link closes next, so the
-        // caller gets `Lost`.
-        if !self.is_answered && !self.shared.has_runtime_ended() {
-            let fault = CallError::refused("the handler ended without a response");
-            self.shared
-                .while_lent(|talk, now| talk.answer(now, self.request.id(), RawResponse::Error(fault)));
+        if !self.is_answered {
+            self.shared.refuse_dropped(self.request.id());
         }
         // Removes the waker of `poll_cancelled`, because the machine may never report the number.
         if *self.has_waited.get_mut() {
@@ -425,9 +416,29 @@ impl<A, F: Format<A>> ResponseSender<A, F> {
 }
 
 impl Shared<Talk> {
-    fn has_runtime_ended(&self) -> bool {
-        // A forked process must not use the runtime of its parent.
-        !self.process.is_forked() && self.runtime.get().is_some_and(|runtime| runtime.has_ended())
+    /// Refuses a request that the program has dropped. With a runtime, that waits a moment: the end of `main` drops requests,
+    /// too, before anything shows that the process exits. A refusal is never retried, so their callers get `Lost` instead.
+    fn refuse_dropped(self: &Arc<Self>, request: RequestId) {
+        let refuse = move |talk: &mut Talk, now| {
+            let fault = CallError::refused("the handler ended without a response");
+            talk.answer(now, request, RawResponse::Error(fault))
+        };
+        // A request that was cancelled only has to free its slot.
+        let is_awaited = || self.while_lent(|talk, _| talk.is_open(request)) == Some(true);
+        let Some(runtime) = self.runtime.get().filter(|_| is_awaited()) else {
+            self.while_lent(refuse);
+            return;
+        };
+        let shared = Arc::downgrade(self);
+        runtime.spawn(Box::pin(async move {
+            let Some(delay) = shared.upgrade().map(|shared| shared.runtime().sleep(REFUSAL_DELAY)) else {
+                return;
+            };
+            delay.await;
+            if let Some(shared) = shared.upgrade().filter(|shared| !shared.lock().is_departing) {
+                shared.while_lent(refuse);
+            }
+        }));
     }
 
     /// Sends a response. Has no effect if the caller no longer waits.

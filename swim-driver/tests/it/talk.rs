@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use swim_core::{ClusterId, Config, Instant, Keyring, Local, Name, Node};
 use swim_driver::talk::options;
-use swim_driver::{Driving, Handle, Progress, Sockets, epoch_now, seed, start};
+use swim_driver::{Driving, Handle, Options, Progress, Sockets, epoch_now, seed, start};
 use swim_talk::{
     Bytes, CallError, CallErrorKind, CallOptions, Dest, Raw, SubscribeOptions, Talk, TalkConfig, Topic,
 };
@@ -25,7 +25,9 @@ fn member(name: &str, config: TalkConfig) -> (Handle<Talk>, Driving<Talk>) {
         (ClusterId::from_name("talk"), Name::new(name).unwrap(), sockets.local_addr().clone());
     let local = Local { cluster, name, addr, epoch: epoch_now() };
     let node = Node::new(Config::local(), local, Keyring::plain(), seed().unwrap(), Instant::ZERO).unwrap();
-    let (handle, _, driving) = start(Talk::new(node, config).unwrap(), sockets, options());
+    // No peer is driven at the end of a test, so none would confirm a leave.
+    let options = Options { farewell: None, ..options() };
+    let (handle, _, driving) = start(Talk::new(node, config).unwrap(), sockets, options);
     (handle, driving)
 }
 

@@ -226,6 +226,15 @@ fn the_end_of_a_stream_is_reported_once_while_a_machine_leaves_without_its_runti
     let (handle, _, driving) = start(Quiet::default(), Sockets::bind(folder.addr()).unwrap(), options);
     drop(UnixStream::connect(folder.0.join("s.stream")).unwrap());
     turn(&driving);
-    drop(driving);
+    std::thread::scope(|scope| {
+        // This machine never ends by itself.
+        scope.spawn(|| {
+            while handle.stats().turns < 10 && !handle.is_closed() {
+                std::thread::yield_now();
+            }
+            handle.abort();
+        });
+        drop(driving);
+    });
     assert_eq!(handle.with(|quiet, _| quiet.finished), 1);
 }

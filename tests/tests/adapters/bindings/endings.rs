@@ -8,6 +8,7 @@
 //! | `cancel` | aborts the task that has the last handle and awaits `leave`, and runs on. On `adapter-std`, a thread with that handle panics |
 //! | `sigterm` | gets that signal, for which it has no handler |
 //! | `panic` | panics in `main` |
+//! | `exit` | calls `process::exit` in `main` |
 //!
 //! | load | the peer |
 //! |---|---|
@@ -22,6 +23,7 @@
 
 use std::future::pending;
 use std::panic::resume_unwind;
+use std::process::exit;
 use std::sync::mpsc;
 use std::thread;
 use std::time::Duration;
@@ -42,7 +44,7 @@ use crate::timeout::TIMEOUT;
 
 pub(super) const GROUP: Group = Group {
     name: "ending",
-    subjects: &["leave", "drop", "main", "cancel", "sigterm", "panic"],
+    subjects: &["leave", "drop", "main", "cancel", "sigterm", "panic", "exit"],
     cases: &["messages", "store", "late-seed", "handler", "weak-handle", "polled", "stream", "lock"],
     expected,
     program: |cell| Box::pin(program(cell)),
@@ -55,35 +57,30 @@ static PEER_ROWS: Text = Text::new("rows");
 
 pub(super) const MESSAGES: usize = 20;
 const HANDLER_TIME: Duration = Duration::from_millis(250);
-const LOCK: &str = "leader";
-pub(super) const MAY_NOT_LEAVE: &str = "The process can exit without leaving, as in a crash.";
+pub(super) const LOCK: &str = "leader";
 
 fn expected(Cell { subject: ending, case: load, binding, .. }: Cell) -> Expected {
-    Expected::Limit(match (ending, binding, load) {
-        ("leave" | "drop" | "cancel", ..) | (.., "stream") => return Expected::Passes,
-        ("sigterm" | "panic", ..) | (_, Binding::Smol, _) => MAY_NOT_LEAVE,
-        (_, Binding::Std, "lock") => {
-            "A handle, store or lease in a handler or another thread prevents the leave."
+    match (ending, binding, load) {
+        (.., "stream") => Expected::Passes,
+        ("sigterm", ..) => Expected::Limit("The process exits without leaving, as in a crash."),
+        ("main" | "panic", Binding::TokioMultiThread, "handler" | "weak-handle" | "polled")
+        | ("main" | "panic" | "exit", Binding::TokioCurrentThread, "handler" | "weak-handle" | "polled") => {
+            Expected::Limit("Its tasks no longer run, so their requests fail with `Lost`.")
         }
-        (
-            _,
-            Binding::TokioMultiThread | Binding::TokioCurrentThread,
-            "handler" | "weak-handle" | "polled",
-        ) => "Running requests fail with `Lost`.",
-        (.., "lock") => "A task's lock stays taken until its lease expires.",
-        _ => return Expected::Passes,
-    })
+        _ => Expected::Passes,
+    }
 }
 
 /// A voter grants nothing for one lease after its start, so it is short.
-fn lock_config() -> LockConfig {
+pub(super) fn lock_config() -> LockConfig {
     LockConfig::new([PEER]).lease(Duration::from_secs(2))
 }
 
 async fn program(Cell { subject: ending, case: load, binding, .. }: Cell) {
     tracing_subscriber::fmt().init();
-    // Only an endless handler is cut off, however busy the machine is.
-    let leave_time = if load == "stream" { HANDLER_TIME } else { TIMEOUT };
+    // Only a handler that is endless or cannot run is cancelled, however busy the machine is.
+    let is_blocked = ending == "exit" && binding == Binding::TokioCurrentThread && load != "lock";
+    let leave_time = if load == "stream" || is_blocked { HANDLER_TIME } else { TIMEOUT };
     // Declared first, so that it is dropped after the handle.
     let store;
     let (member, _) = Member::start(binding, config(), leave_time);
@@ -118,6 +115,7 @@ async fn program(Cell { subject: ending, case: load, binding, .. }: Cell) {
         }
         "leave" => assert!(member.leave().await || load == "stream"),
         "main" => {}
+        "exit" => exit(0),
         // Unlike `panic!`, this prints nothing.
         "panic" => resume_unwind(Box::new(())),
         "drop" => {
@@ -236,7 +234,7 @@ fn observe(cell: Cell, is_promised: bool) {
     let mut news = peer.subscribe(&[&NEWS], SubscribeOptions::new()).expect("an inbox");
     match cell.case {
         "messages" | "store" => {
-            let _process = end(cell, &peer, |_| {});
+            let _process = end(cell, &peer, || {});
             if is_promised {
                 expect_messages(&mut news, MESSAGES);
                 expect_leave(&peer);
@@ -244,22 +242,14 @@ fn observe(cell: Cell, is_promised: bool) {
         }
         "late-seed" => {
             let pause = Pause::begin(&peer);
-            let _process = end(cell, &peer, |process| {
-                // The others do not learn of the panic, or deliver the message.
-                if cell.subject == "panic"
-                    && matches!(cell.binding, Binding::TokioCurrentThread | Binding::Std)
-                {
-                    process.expect("a panic has ended this member before all had arrived");
-                }
-                pause.end_late();
-            });
+            let _process = end(cell, &peer, || pause.end_late());
             if is_promised {
                 expect_messages(&mut news, 1);
             }
         }
         "handler" | "weak-handle" | "polled" => {
             let mut call = peer.ask_many(Dest::Any, &WORK, &String::new(), patiently());
-            let _process = end(cell, &peer, |_| {});
+            let _process = end(cell, &peer, || {});
             match call.next() {
                 Some(TypedCallEvent::Answer { .. }) if is_promised => expect_leave(&peer),
                 Some(TypedCallEvent::Answer { .. }) => {}
@@ -271,7 +261,7 @@ fn observe(cell: Cell, is_promised: bool) {
         "stream" => observe_streams(cell, &peer),
         _ => {
             let locks = peer.locks(lock_config()).expect("it opens");
-            let _process = end(cell, &peer, |_| {});
+            let _process = end(cell, &peer, || {});
             if is_promised {
                 expect_leave(&peer);
             }
@@ -293,7 +283,7 @@ fn observe_streams(cell: Cell, peer: &Peer) {
     });
     serving.expect("it serves");
     let rows = peer.ask_many(Dest::Any, &WORK, &String::new(), patiently());
-    let _process = end(cell, peer, |_| {});
+    let _process = end(cell, peer, || {});
     let last = rows.last();
     assert!(
         matches!(&last, Some(TypedCallEvent::Error(_, it)) if it.kind() == CallErrorKind::Lost),
@@ -303,10 +293,10 @@ fn observe_streams(cell: Cell, peer: &Peer) {
 }
 
 /// Runs the program until its ending, and waits for its exit unless it runs on.
-fn end(cell: Cell, peer: &Peer, on_ending: impl FnOnce(&Process)) -> Process {
+fn end(cell: Cell, peer: &Peer, on_ending: impl FnOnce()) -> Process {
     let mut process = Process::start(cell, peer);
     process.expect("ending");
-    on_ending(&process);
+    on_ending();
     let code = match cell.subject {
         "drop" | "cancel" => return process,
         "sigterm" => {

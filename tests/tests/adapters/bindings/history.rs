@@ -6,7 +6,7 @@
 //! | `restart` | the member has left, and was started again |
 //! | `abort` | the member was aborted, and started again before its driver had stopped |
 //! | `helper` | a second member was started beside it, and shut down |
-//! | `second-runtime` | an earlier runtime of the thread has ended, and its member has given up on a silent peer |
+//! | `second-runtime` | an earlier runtime of the thread has ended, while its member had a message for a silent peer |
 //! | `abandoned-leave` | the program has begun a long `leave_within`, and dropped its future |
 //!
 //! | case | promise |
@@ -20,7 +20,7 @@ use std::time::Duration;
 use adapter_std::talk::{Dest, SubscribeOptions};
 use smol::future::poll_once;
 
-use super::endings::{MAY_NOT_LEAVE, MESSAGES, NEWS, expect_leave, expect_messages, publish};
+use super::endings::{MESSAGES, NEWS, expect_leave, expect_messages, publish};
 use super::member::{Binding, Member, on};
 use super::process::{
     CLUSTER, Cell, MEMBER, PEER, Pause, Peer, Process, Program, config, expect, key, start_peer,
@@ -45,21 +45,20 @@ fn expected(Cell { subject: history, case, binding, .. }: Cell) -> Expected {
     match (history, case, binding) {
         // Its `leave` blocks.
         ("abandoned-leave", _, Binding::Std) => Expected::Absent,
-        (_, "busy-peer", Binding::Smol) => Expected::Limit(MAY_NOT_LEAVE),
-        ("second-runtime", ..) | (_, "silent-peer", _) => Expected::PassesSlowly,
+        (_, "silent-peer", _) => Expected::PassesSlowly,
         _ => Expected::Passes,
     }
 }
 
 fn program(cell: Cell) -> Program {
     if cell.subject == "second-runtime" {
-        give_up_on_a_peer(cell.binding);
+        end_a_runtime(cell.binding);
     }
     Box::pin(main(cell))
 }
 
 /// Runs a runtime whose member has a message for a silent peer at its end.
-fn give_up_on_a_peer(binding: Binding) {
+fn end_a_runtime(binding: Binding) {
     let peer = start_local_peer();
     let seed = peer.local_addr().to_string();
     let (keep, pause) = mpsc::channel();
@@ -110,13 +109,13 @@ async fn main(Cell { subject: history, case, binding, .. }: Cell) {
     println!("ending");
 }
 
-fn observe(cell: Cell, is_promised: bool) {
+fn observe(cell: Cell, _is_promised: bool) {
     let peer = start_peer();
     let mut news = peer.subscribe(&[&NEWS], SubscribeOptions::new()).expect("an inbox");
     let mut process = Process::start(cell, &peer);
     let line = process.expect("joined");
-    // After a crash, the peer lists the new process only some time after its join. On `adapter-std`, it can miss a leave
-    // before then, which docs/known-issues.md lists.
+    // After a crash, the peer lists the new process only some time after its join. It can miss a leave before
+    // then, which docs/known-issues.md lists.
     let is_listed = |addr| line == format!("joined at {addr}");
     eventually(|| peer.with_node(|node| node.member(MEMBER).is_some_and(|it| is_listed(it.addr()))));
     let pause = Pause::begin(&peer);
@@ -127,7 +126,7 @@ fn observe(cell: Cell, is_promised: bool) {
     }
     assert_eq!(process.wait().code(), Some(0));
     drop(pause);
-    if cell.case == "busy-peer" && is_promised {
+    if cell.case == "busy-peer" {
         expect_messages(&mut news, MESSAGES);
         expect_leave(&peer);
     }

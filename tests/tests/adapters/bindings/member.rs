@@ -14,7 +14,7 @@ use smol::channel::{self, Sender};
 use smol::future::{FutureExt, block_on};
 use smol::stream::{self, Stream, StreamExt};
 use swim_driver::talk::TypedCallEvent;
-use tokio::runtime::Builder;
+use tokio::runtime::{Builder, Runtime};
 
 use super::process::{CLUSTER, MEMBER, Program, key, patiently, seed};
 use crate::timeout::TIMEOUT;
@@ -53,12 +53,19 @@ impl Binding {
 
     /// Runs a program as `main` does.
     pub(super) fn block_on(self, program: Program) {
+        match self.tokio_runtime() {
+            Some(runtime) => runtime.block_on(program),
+            None => smol::block_on(program),
+        }
+    }
+
+    pub(super) fn tokio_runtime(self) -> Option<Runtime> {
         let mut runtime = match self {
             Self::TokioMultiThread => Builder::new_multi_thread(),
             Self::TokioCurrentThread => Builder::new_current_thread(),
-            Self::Smol | Self::Std => return smol::block_on(program),
+            Self::Smol | Self::Std => return None,
         };
-        runtime.worker_threads(2).enable_all().build().expect("a runtime").block_on(program);
+        Some(runtime.worker_threads(2).enable_all().build().expect("a runtime"))
     }
 }
 

@@ -10,6 +10,7 @@ mod process;
 mod serving;
 mod stores;
 mod streams;
+mod teardown;
 
 use std::fs;
 
@@ -43,7 +44,8 @@ enum Expected {
     Absent,
 }
 
-const GROUPS: [Group; 5] = [endings::GROUP, history::GROUP, serving::GROUP, stores::GROUP, streams::GROUP];
+const GROUPS: [Group; 6] =
+    [endings::GROUP, teardown::GROUP, history::GROUP, serving::GROUP, stores::GROUP, streams::GROUP];
 
 pub(crate) fn trials() -> Vec<Trial> {
     let mut trials = Vec::new();

@@ -65,7 +65,7 @@ pub(super) fn start_peer() -> Peer {
 pub(super) struct Pause(mpsc::Sender<()>);
 
 impl Pause {
-    /// Twice the time for which the members of a shared runtime wait for a response.
+    /// Longer than an exit waits for the confirmation of a leave.
     const DELAY: Duration = Duration::from_millis(600);
 
     pub(super) fn begin(peer: &Peer) -> Self {

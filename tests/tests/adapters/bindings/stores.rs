@@ -1,6 +1,6 @@
 //! Each way to change a key that the member has written before a restart. Its new store does not have that key.
 //!
-//! The process exits without destructors right after a successful `flush` or `leave`. The peer must then have the change.
+//! The process aborts its member and exits right after a successful `flush` or `leave`. The peer must then have the change.
 
 use std::process::exit;
 
@@ -47,6 +47,7 @@ async fn program(Cell { subject: way, case, binding, .. }: Cell) {
     } else {
         assert!(member.leave().await);
     }
+    on!(&member, handle => handle.abort());
     exit(0);
 }
 

@@ -1,0 +1,158 @@
+//! Makes a machine leave whose driver may never run again: its process exits, or its runtime has dropped the driver.
+//!
+//! The calling thread polls the sockets itself. That is like a command of a handle, so it does not disturb a driver that
+//! still runs, and nobody has to know whether one does.
+
+use std::sync::Arc;
+use std::thread;
+use std::time::Duration;
+
+use swim_core::{Instant, Machine, Membership};
+
+use crate::io::Progress;
+use crate::lock::ThreadId;
+use crate::outbox::Request;
+use crate::state::{Departure, Phase, Shared, State};
+
+/// Maximum time for requests and messages, as in a leave. It also ends a longer `leave_within` that the program has abandoned.
+const DELIVERY_MAX: Duration = Duration::from_secs(8);
+/// Further time after which any machine is ended. A node hands on the writes of others for up to 3 s.
+const OVERTIME: Duration = Duration::from_secs(4);
+/// Maximum time for the confirmation of the announcement, as in `leave_within`. Nothing is lost without it.
+const ANNOUNCEMENT_MAX: Duration = Duration::from_secs(1);
+/// The same over a transport whose tasks are gone. No confirmation can arrive, so it only allows a second round of gossip.
+const UNCONFIRMED_MAX: Duration = Duration::from_millis(300);
+/// Time in which a runtime that has dropped the driver drops its other tasks, and the releases of their locks are confirmed.
+const TEARDOWN_TIME: Duration = Duration::from_millis(200);
+/// Time between two turns in which no socket was ready.
+const INTERVAL: Duration = Duration::from_millis(5);
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Cause {
+    /// This thread exits the process.
+    Exit(ThreadId),
+    /// A new member needs the name or the address.
+    Successor,
+    DriverDropped,
+}
+
+impl<M> Departure<M> {
+    /// For a machine of which only the farewell is known.
+    pub(crate) fn with_farewell(leave: fn(&mut M, Instant)) -> Self {
+        Self {
+            leave,
+            leave_within: |_, _, _| {},
+            stop_serving: |_, _| {},
+            is_announcing: |_| false,
+            time: DELIVERY_MAX,
+        }
+    }
+
+    /// For a member whose requests get `serve_time`.
+    pub(crate) fn of_member(serve_time: Duration, stop_serving: fn(&mut M, Instant)) -> Self
+    where
+        M: Membership,
+    {
+        Self {
+            leave: M::leave,
+            leave_within: M::leave_within,
+            stop_serving,
+            is_announcing: |member| {
+                member.node().local().state() == swim_core::State::Left && !member.is_delivering()
+            },
+            time: DELIVERY_MAX.max(serve_time),
+        }
+    }
+
+    /// Returns the time after which the machine has ended at the latest.
+    pub(crate) fn limit(&self) -> Duration {
+        self.time.saturating_add(OVERTIME)
+    }
+}
+
+impl<M: Machine> Shared<M> {
+    /// Makes the machine leave, if it has a [`Departure`], and blocks until it has ended.
+    pub(crate) fn depart(&self, cause: Cause) {
+        if let Some(departure) = &self.departure {
+            self.drive_leave(departure, cause);
+        }
+        self.lock().end();
+    }
+
+    fn drive_leave(&self, departure: &Departure<M>, cause: Cause) {
+        let started = self.clock.now();
+        let mut state = self.lock();
+        if state.has_ended() {
+            return;
+        }
+        state.is_departing = true;
+        if let (Cause::Exit(thread), Some(release)) = (cause, state.release_leases) {
+            release(&mut state, started, thread);
+        }
+        // Without its tasks, a transport can only send datagrams.
+        let sender = state.last_sender.clone().filter(|_| cause == Cause::DriverDropped);
+        let (time, announcement_max) = if sender.is_some() {
+            (Duration::ZERO, UNCONFIRMED_MAX)
+        } else {
+            (departure.time, ANNOUNCEMENT_MAX)
+        };
+        let outbox = match &state.phase {
+            Phase::Running { io, .. } => io.outbox().cloned().filter(|_| sender.is_some()),
+            Phase::Simulated | Phase::Ended { .. } | Phase::Closed { .. } => None,
+        };
+        (departure.leave)(&mut state.machine, started);
+        (departure.leave_within)(&mut state.machine, started, time);
+        drop(state);
+
+        let mut serve_until = (cause == Cause::DriverDropped).then(|| started + TEARDOWN_TIME);
+        let mut until = started + departure.limit();
+        loop {
+            let mut state = self.lock();
+            let now = self.clock.now();
+            let State { machine, phase: Phase::Running { io, .. }, .. } = &mut *state else { return };
+            if serve_until.take_if(|until| *until <= now).is_some() {
+                (departure.stop_serving)(machine, now);
+            }
+            let progress = io.poll_sources(&mut **machine, now);
+            // The machine would wait for its links to close.
+            for stream in outbox.as_ref().map(|outbox| outbox.lock().streams()).unwrap_or_default() {
+                io.fail(&mut **machine, now, stream);
+            }
+            if let Some(deadline) = state.settle(now) {
+                state.wake_driver_by(deadline);
+            }
+            if (departure.is_announcing)(&state.machine) {
+                until = until.min(now + announcement_max);
+            }
+            let is_over = state.has_ended() || until <= now;
+            drop(state);
+
+            if let (Some(send), Some(outbox)) = (&sender, &outbox) {
+                while let Some(request) = outbox.next_request(std::task::Waker::noop()) {
+                    if let Request::Send(to, datagram) = request {
+                        send(to, &datagram);
+                    }
+                }
+            }
+            if is_over {
+                return;
+            }
+            if progress == Progress::Drained {
+                thread::park_timeout(INTERVAL);
+            }
+        }
+    }
+}
+
+/// Lets a machine whose driver was dropped leave on a thread. Returns `false` if none can be started.
+///
+/// The drop must not wait: the runtime may still have to drop a lease, or the driver of a peer that has to respond.
+pub(crate) fn depart_on_thread<M: Machine<Event: Send> + Send + 'static>(shared: &Arc<Shared<M>>) -> bool {
+    shared.set_unattended();
+    let shared = Arc::clone(shared);
+    let run = move || {
+        shared.depart(Cause::DriverDropped);
+        shared.lock().close();
+    };
+    thread::Builder::new().name("swim-leave".into()).spawn(run).is_ok()
+}
