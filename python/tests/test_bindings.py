@@ -67,8 +67,6 @@ def limit_of(cell):
             return "A lock that a thread holds during the leave stays taken until its lease expires."
         case Cell("history", "abandoned-leave"):
             return "Exit does not wait for a cancelled `leave()`."
-        case Cell("history", "atexit", _, "blocking"):
-            return "A blocking member outside a `with` block leaves at `atexit`"
         case Cell("serving", "function", "cancellation"):
             return "Cancelling a call's task cancels its handler, but a function in a thread runs to its end."
         case Cell("stream", _, "two-waiters"):
@@ -200,9 +198,7 @@ class Play:
             await skip_warnings(subject, "ready")
             receiver.process.send_signal(signal.SIGSTOP)
             subject.command("end")
-            line = await skip_warnings(subject, "ending", "refused")
-            # A message that comes too late for the leave must not be lost silently.
-            assert line == ("refused" if self.cell.row == "atexit" and not is_promised else "ending")
+            assert await skip_warnings(subject, "ending", "refused") == "ending"
             if is_promised:
                 await asyncio.sleep(0.5)  # a program that does not wait has exited by then
                 receiver.process.send_signal(signal.SIGCONT)

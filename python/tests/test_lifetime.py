@@ -242,6 +242,12 @@ LAST_WORDS = {
     "logging": f"import logging, swim\n{JOINS}asyncio.run(main())\n"
     f"class Buffered(logging.Handler):\n def flush(self):\n  {SEND}\n"
     "logging.getLogger('app').addHandler(Buffered())",
+    "closed loop": f"import gc, swim\n{JOINS} {SEND}\n"
+    "loop = asyncio.new_event_loop()\nloop.run_until_complete(main())\nloop.set_exception_handler(lambda *_: None)\n"
+    "loop.close()\ndel bob, loop\ngc.collect()",
+    "daemon thread": f"import swim, threading\n{JOINS}loop = asyncio.new_event_loop()\n"
+    "threading.Thread(target=loop.run_forever, daemon=True).start()\n"
+    f"asyncio.run_coroutine_threadsafe(main(), loop).result()\n{SEND}",
 }
 
 

@@ -11,7 +11,6 @@ its signal `worker_process_shutdown`. This module does not work under gevent.
 """
 
 import asyncio
-import atexit
 import os
 import sys
 from collections.abc import Callable, Coroutine, Iterator
@@ -250,6 +249,7 @@ def _blocking(start: Callable[P, Start]) -> Callable[P, Cluster]:
             return await start(*args, **options)
 
         running = asyncio.run_coroutine_threadsafe(run(), _event_loop()).result()
+        running._is_blocking = True
         signals.listen(running)
         cluster = Cluster(running)
         _running.add(running)
@@ -287,11 +287,6 @@ def _event_loop() -> asyncio.AbstractEventLoop:
 def _leave_in_worker() -> None:
     # A handler of the signal would wait for the event loop, which may need a lock of the call that it interrupted.
     signals.ignore()
-    _leave()
-
-
-@atexit.register
-def _leave() -> None:
     for cluster in tuple(_running):
         if cluster._process == os.getpid():
             Cluster(cluster).leave()

@@ -265,6 +265,8 @@ class Cluster(Running):
         self._leaving: Leave | None = None
         self._is_ending = False
         """Whether the main thread, which does not run the event loop, is already exiting."""
+        self._is_blocking = False
+        """Whether its event loop is that of `swim.blocking`, which runs no tasks of the program but handlers."""
         self._tasks = set[asyncio.Task[None]]()
         events = streams.Events(started.events)
         self._begin(self._follow(events))
@@ -465,9 +467,10 @@ class Cluster(Running):
             _swim.run(self._leave_cluster(self._leave_within))
 
     def _leave_at_exit(self) -> None:
-        """Announce the leave, without waiting for messages."""
-        # The tasks of a daemon thread may still use the member.
-        if not self._loop.is_running():
+        """Leave while handlers can still run, and losses can be logged. The exit hook of the process does the rest."""
+        if self._is_blocking:
+            asyncio.run_coroutine_threadsafe(self.leave(), self._loop).result()
+        elif not self._loop.is_running():  # the tasks of a daemon thread may still use the member
             with suppress(TimeoutError):
                 _swim.run(self._leave_cluster(0), NOTICE_MAX)
 
