@@ -51,7 +51,10 @@ fn main() -> Result<(), Box<dyn Error>> {
                 }
             }
             // Let deadlines expire, send, and queue events.
-            let Some(deadline) = turn.settle() else { continue };
+            let Some(deadline) = turn.settle() else {
+                timeout = Duration::ZERO; // this member has ended, and may have been the last one
+                continue;
+            };
             timeout = timeout.min(deadline.since(member.driving.clock().now()));
             waiting.extend(turn.sources().map(|(source, socket)| {
                 let (socket, interest) = (Arc::clone(socket), turn.interest(source));
@@ -67,6 +70,8 @@ fn main() -> Result<(), Box<dyn Error>> {
                 }
             }
         }
+        // `poll` would report the end of a stream again and again, although the driver waits for nothing there.
+        waiting.retain(|Pending { interest, .. }| interest.read || interest.write);
         ready = wait(waiting, timeout)?;
     }
     Ok(())
@@ -80,9 +85,8 @@ fn wait(waiting: Vec<Pending>, timeout: Duration) -> io::Result<Vec<Pending>> {
         let write = if interest.write { PollFlags::OUT } else { PollFlags::empty() };
         fds.push(PollFd::new(socket, read | write));
     }
-    // At least one member is still running, so there is a deadline.
-    let timeout = Timespec::try_from(timeout.min(Duration::from_secs(1))).map_err(io::Error::other)?;
-    poll(&mut fds, Some(&timeout))?;
+    let timeout = Timespec::try_from(timeout).map_err(io::Error::other)?;
+    rustix::io::retry_on_intr(|| poll(&mut fds, Some(&timeout)))?;
     // A spurious read is harmless, so the kind of readiness does not matter.
     let are_ready: Vec<bool> = fds.iter().map(|fd| !fd.revents().is_empty()).collect();
     let ready = waiting.into_iter().zip(are_ready).filter(|(_, is_ready)| *is_ready);
@@ -100,6 +104,7 @@ fn new_member(name: &str) -> Result<Member, Box<dyn Error>> {
     let mut node = Node::new(Config::local(), local, Keyring::plain(), seed()?, Instant::ZERO)?;
     // The driver reports refused connections, so the node can learn at once when a process ends.
     node.watch_exits();
+    node.report_loss();
     let node = Checked::when(cfg!(debug_assertions), node);
     let (handle, events, driving) = start(node, sockets, Options::default());
     Ok(Member { handle, events, driving })

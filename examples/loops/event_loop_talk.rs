@@ -5,19 +5,18 @@
 //! cargo run -p event-loops --example event_loop_talk
 //! ```
 //!
-//! It takes two seconds, because a voter grants nothing during its first lease. `tests/manual` checks its output, and runs
-//! the loop of `docs/guides/event-loop.md` on its `Sockets`.
+//! It takes two seconds, because a voter grants nothing during its first lease. `tests/manual` checks its output.
 
-use rustix::event::{PollFd, PollFlags, poll};
-use rustix::time::{ClockId, clock_gettime};
+pub(crate) mod sockets;
+
 use std::collections::BTreeMap;
 use std::error::Error;
-use std::io::{self, ErrorKind, Read, Write};
-use std::net::{Shutdown, TcpListener, TcpStream, UdpSocket};
 use std::time::{Duration, UNIX_EPOCH};
-use swim_core::{Addr, Checked, ClusterId, Config, Fact, Instant, Keyring, Local, Name, Node};
-use swim_core::{Machine, StreamId, StreamInput, Transmit};
+
+use swim_core::{Checked, ClusterId, Config, Fact, Keyring, Local, Machine, Name, Node};
 use swim_talk::{CallOptions, Dest, LockSettings, Notice, SubscribeOptions, Talk, TalkConfig, Topic};
+
+use self::sockets::{Sockets, now};
 
 const PRICE: Topic<String, u32> = Topic::new("shop/price");
 const ORDERS: Topic<String> = Topic::new("shop/orders");
@@ -28,9 +27,10 @@ pub(crate) fn main() -> Result<(), Box<dyn Error>> {
     let mut sockets = Sockets::bind("127.0.0.1:7001")?;
     // The epoch must be larger after each restart, so it is the date. The seed is 32 new random bytes.
     let (name, epoch) = (Name::new("alice")?, adapter_std::epoch_now());
-    let local = Local::new(ClusterId::from_name("shop"), name, sockets.udp.local_addr()?, epoch);
+    let local = Local::new(ClusterId::from_name("shop"), name, sockets.local_addr()?, epoch);
     let mut node = Node::new(Config::lan(), local, Keyring::plain(), adapter_std::seed()?, now())?;
     node.watch_exits(); // notices a killed process at once, because this loop reports refusals
+    node.report_loss();
     let mut talk = Checked::when(cfg!(debug_assertions), Talk::new(node, TalkConfig::default())?);
 
     let prices = talk.serve(now(), &[&PRICE], SubscribeOptions::new())?;
@@ -97,15 +97,6 @@ pub(crate) fn main() -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-/// Locks need a clock that runs while the host is suspended. `std::time::Instant` does only on Windows.
-pub(crate) fn now() -> Instant {
-    #[cfg(target_os = "linux")]
-    let time = clock_gettime(ClockId::Boottime);
-    #[cfg(not(target_os = "linux"))]
-    let time = clock_gettime(ClockId::Monotonic);
-    Instant::ZERO + time.try_into().expect("a time after the boot")
-}
-
 /// An ordinary member on threads. It grants locks, asks for a price, orders and pays.
 fn start_bob() -> Result<adapter_std::Handle<Talk>, adapter_std::Error> {
     let member = adapter_std::talk::member("shop", "bob", Keyring::plain());
@@ -118,144 +109,4 @@ fn start_bob() -> Result<adapter_std::Handle<Talk>, adapter_std::Error> {
         customer.publish(&ORDERS, &format!("tea for {price}")).expect("it is sent");
     });
     Ok(bob)
-}
-
-pub(crate) struct Sockets {
-    udp: UdpSocket,
-    listener: TcpListener,
-    accepted: u64,
-    streams: BTreeMap<StreamId, Stream>,
-}
-
-struct Stream {
-    socket: TcpStream,
-    unwritten: Vec<u8>,
-    has_finished: bool,
-    has_peer_finished: bool,
-}
-
-impl Sockets {
-    pub(crate) fn bind(addr: &str) -> io::Result<Self> {
-        let listener = TcpListener::bind(addr)?;
-        let udp = UdpSocket::bind(listener.local_addr()?)?;
-        listener.set_nonblocking(true)?;
-        udp.set_nonblocking(true)?;
-        Ok(Self { udp, listener, accepted: 0, streams: BTreeMap::new() })
-    }
-
-    pub(crate) fn wait(&self, deadline: Instant) -> Result<(), Box<dyn Error>> {
-        let mut fds = vec![PollFd::new(&self.udp, PollFlags::IN)];
-        fds.push(PollFd::new(&self.listener, PollFlags::IN));
-        for it in self.streams.values() {
-            if !it.has_peer_finished {
-                fds.push(PollFd::new(&it.socket, PollFlags::IN));
-            }
-            if !it.unwritten.is_empty() {
-                fds.push(PollFd::new(&it.socket, PollFlags::OUT));
-            }
-        }
-        let timeout = deadline.since(now()).try_into()?;
-        rustix::io::retry_on_intr(|| poll(&mut fds, Some(&timeout)))?;
-        Ok(())
-    }
-
-    /// Passes all input to the machine. It takes any `Machine`, because a `&mut Talk` would bypass the checks.
-    pub(crate) fn feed(&mut self, machine: &mut impl Machine) {
-        let mut buffer = [0; 65_535];
-        if let Ok((len, from)) = self.udp.recv_from(&mut buffer) {
-            machine.handle_datagram(now(), &from.into(), &mut buffer[..len]);
-        }
-        if let Ok((socket, from)) = self.listener.accept() {
-            self.accepted += 1;
-            let id = StreamId::Accepted(self.accepted);
-            if self.open(id, socket).is_ok() {
-                machine.handle_stream(now(), id, StreamInput::Accepted { from: from.into() });
-            }
-        }
-        self.streams.retain(|&id, it| {
-            let mut report = |input: StreamInput<'_>| machine.handle_stream(now(), id, input);
-            for result in [it.write(), it.read(&mut buffer)] {
-                match result {
-                    Ok(Some(input)) => report(input),
-                    Err(error) if error.kind() != ErrorKind::WouldBlock => {
-                        report(StreamInput::Failed);
-                        return false;
-                    }
-                    Ok(None) | Err(_) => {}
-                }
-            }
-            true
-        });
-    }
-
-    /// Carries out all output of the machine.
-    pub(crate) fn flush(&mut self, machine: &mut impl Machine) {
-        let mut bytes = Vec::new();
-        while let Some(transmit) = machine.poll_transmit(&mut bytes) {
-            match transmit {
-                // A datagram that cannot be sent is lost, which the protocol expects.
-                Transmit::Datagram { to } => drop(to.as_ip().map(|to| self.udp.send_to(&bytes, to))),
-                Transmit::Connect { stream, to } => match self.connect(stream, &to) {
-                    Ok(()) => machine.handle_stream(now(), stream, StreamInput::Connected),
-                    Err(error) if error.kind() == ErrorKind::ConnectionRefused => {
-                        machine.handle_refusal(now(), stream);
-                    }
-                    Err(_) => machine.handle_stream(now(), stream, StreamInput::Failed),
-                },
-                Transmit::Write { stream } => {
-                    let Some(it) = self.streams.get_mut(&stream) else { continue };
-                    it.unwritten = std::mem::take(&mut bytes);
-                }
-                Transmit::Finish { stream } => {
-                    let Some(it) = self.streams.get_mut(&stream) else { continue };
-                    it.has_finished = true;
-                    it.finish_if_written();
-                }
-                Transmit::Abort { stream } => drop(self.streams.remove(&stream)),
-            }
-        }
-        self.streams.retain(|_, it| !(it.has_finished && it.has_peer_finished && it.unwritten.is_empty()));
-    }
-
-    /// Blocks, because the standard library has no other `connect`. A real loop must not.
-    fn connect(&mut self, id: StreamId, to: &Addr) -> io::Result<()> {
-        let to = to.as_ip().ok_or(ErrorKind::Unsupported)?;
-        self.open(id, TcpStream::connect_timeout(&to, Duration::from_millis(200))?)
-    }
-
-    /// Options and timeouts are set once, here: macOS refuses them after both sides have finished.
-    fn open(&mut self, id: StreamId, socket: TcpStream) -> io::Result<()> {
-        socket.set_nonblocking(true)?;
-        socket.set_nodelay(true)?;
-        let it = Stream { socket, unwritten: Vec::new(), has_finished: false, has_peer_finished: false };
-        self.streams.insert(id, it);
-        Ok(())
-    }
-}
-
-impl Stream {
-    fn read<'a>(&mut self, buffer: &'a mut [u8]) -> io::Result<Option<StreamInput<'a>>> {
-        if self.has_peer_finished {
-            return Ok(None);
-        }
-        let len = self.socket.read(buffer)?;
-        self.has_peer_finished = len == 0;
-        Ok(Some(if len == 0 { StreamInput::Finished } else { StreamInput::Data(&mut buffer[..len]) }))
-    }
-
-    fn write(&mut self) -> io::Result<Option<StreamInput<'static>>> {
-        if self.unwritten.is_empty() {
-            return Ok(None);
-        }
-        let len = self.socket.write(&self.unwritten)?;
-        self.unwritten.drain(..len);
-        self.finish_if_written();
-        Ok(self.unwritten.is_empty().then_some(StreamInput::Written))
-    }
-
-    fn finish_if_written(&self) {
-        if self.has_finished && self.unwritten.is_empty() {
-            let _lost = self.socket.shutdown(Shutdown::Write); // a read reports that
-        }
-    }
 }

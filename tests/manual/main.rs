@@ -69,7 +69,8 @@ mod guide_event_loop_with_the_driver {
 mod guide_event_loop_with_its_own_io {
     use adapter_std::talk::{Dest, member};
 
-    use crate::event_loop_talk::{self, Sockets, now};
+    use crate::event_loop_talk;
+    use crate::event_loop_talk::sockets::{Sockets, now};
 
     example!("event-loop/steps");
 
@@ -86,6 +87,26 @@ mod guide_event_loop_with_its_own_io {
     #[test]
     fn the_loop_of_the_page_responds_and_leaves() {
         crate::guide::prints(ask_the_loop, "3\n");
+    }
+
+    /// The loop also has a seed on a host that is switched off, so its connection neither succeeds nor fails.
+    #[test]
+    fn a_silent_host_does_not_block_the_loop() {
+        sim_kernel::run(0..1, |sim| {
+            sim.host("silent", std::thread::park).power_off();
+            let seed = std::net::ToSocketAddrs::to_socket_addrs("silent:7946").unwrap().next().unwrap();
+            let mut sockets = Sockets::bind("0.0.0.0:7001").unwrap();
+            let (name, addr) = (Name::new("alice").unwrap(), SocketAddr::from(([127, 0, 0, 1], 7001)));
+            let local = Local::new(ClusterId::from_name("shop"), name, addr, adapter_std::epoch_now());
+            let mut node = Node::new(Config::lan(), local, Keyring::plain(), [7; 32], now()).unwrap();
+            node.join(now(), &[seed.into()]);
+            // The simulator does not replace the clock of the example.
+            let started = std::time::Instant::now();
+            node.handle_timeout(now());
+            sockets.flush(&mut node);
+            sockets.feed(&mut node);
+            assert!(started.elapsed().as_millis() < 10);
+        });
     }
 
     #[test]
