@@ -392,7 +392,7 @@ impl Handle<Talk> {
         topic: &Topic<Q, A, F>,
         rules: SubscribeOptions,
     ) -> Result<Requests<Q, A, F>, RegisterError> {
-        self.inner().requests(topic, rules).map(Requests)
+        self.inner().requests(topic, rules.blocking_handlers()).map(Requests)
     }
 
     /// Returns whether the caller no longer waits for a response. A long-running handler should check this from time to

@@ -56,8 +56,7 @@ pub(super) struct Seed {
     checks: u32,
     /// Set if the seed was tried in this round.
     is_tried: bool,
-    /// Set once it has acked a ping.
-    has_acked: bool,
+
     /// Result of the last attempt since the seed was last passed to [`Node::join`](crate::Node::join).
     pub(super) result: Option<Result<(), JoinFailure>>,
 }
@@ -65,6 +64,11 @@ pub(super) struct Seed {
 impl Seed {
     fn is_untried(&self) -> bool {
         !self.is_tried && self.result.is_none()
+    }
+
+    /// Returns whether the member that responded there is alive, at any address.
+    pub(super) fn is_live(&self, cx: &Context) -> bool {
+        self.member.as_ref().is_some_and(|(member, _)| cx.is_live(*member))
     }
 
     /// Returns whether the member that responded there is alive, and still advertises the same address. A wrong claim
@@ -81,14 +85,7 @@ impl Join {
         for addr in addrs.rev().take(SEEDS_MAX) {
             let known =
                 self.seeds.iter().position(|seed| seed.addr == addr).map(|place| self.seeds.remove(place));
-            let seed = known.unwrap_or(Seed {
-                addr,
-                member: None,
-                checks: 0,
-                is_tried: false,
-                has_acked: false,
-                result: None,
-            });
+            let seed = known.unwrap_or(Seed { addr, member: None, checks: 0, is_tried: false, result: None });
             self.seeds.insert(0, Seed { result: None, ..seed });
         }
         self.seeds.truncate(SEEDS_MAX);
@@ -113,10 +110,6 @@ impl Join {
         self.seeds.iter().any(|seed| seed.addr == *addr && matches!(seed.result, Some(Err(_))))
     }
 
-    pub(super) fn has_acked(&self, addr: &Addr) -> bool {
-        self.seeds.iter().any(|seed| seed.addr == *addr && seed.has_acked)
-    }
-
     /// Returns the next seed to try in this round.
     fn next_seed(&mut self) -> Option<&mut Seed> {
         self.seeds.iter_mut().find(|seed| self.is_in_round && !seed.is_tried)
@@ -137,10 +130,8 @@ impl Join {
 
     /// Returns a seed whose member is claimed to be elsewhere, a few times.
     pub(super) fn next_to_check(&mut self, cx: &Context) -> Option<Addr> {
-        let needs_check = |seed: &&mut Seed| {
-            let is_live = seed.member.as_ref().is_some_and(|(member, _)| cx.is_live(*member));
-            seed.checks < CHECKS_MAX && is_live && !seed.is_connected(cx)
-        };
+        let needs_check =
+            |seed: &&mut Seed| seed.checks < CHECKS_MAX && seed.is_live(cx) && !seed.is_connected(cx);
         let seed = self.seeds.iter_mut().filter(needs_check).min_by_key(|seed| seed.checks)?;
         seed.checks += 1;
         Some(seed.addr.clone())
@@ -157,7 +148,8 @@ impl Sync {
         let (own, others): (Vec<_>, Vec<_>) =
             seeds.iter().cloned().map(Addr::canonical).partition(|seed| *seed == local);
         if !own.is_empty() {
-            self.describe_seeds(cx, cx.now, SeedList::WithSelf);
+            let is_only = others.is_empty() && self.join.seeds.is_empty() && !self.first_join.is_resolving;
+            self.describe_seeds(cx, cx.now, if is_only { SeedList::OnlySelf } else { SeedList::WithSelf });
         }
         if !others.is_empty() {
             self.describe_seeds(cx, cx.now, SeedList::Pending);
@@ -262,11 +254,8 @@ impl Sync {
 
     /// Handles the ack of a seed, which may not be reachable over streams.
     pub(super) fn join_by_datagram(&mut self, cx: &mut Context, seed: Recipient) {
-        if !self.needs_seeds(cx) || cx.is_leaving() {
+        if !self.needs_seeds(cx) && !self.awaits_table() || cx.is_leaving() {
             return;
-        }
-        if let Some(known) = self.join.seed_mut(&seed.addr) {
-            known.has_acked = true;
         }
         if cx.is_live(seed.id) {
             // The members have found this node already.

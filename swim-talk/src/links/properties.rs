@@ -40,7 +40,7 @@ fn subject(topic: TopicKey) -> Subject {
 }
 
 fn tell(topic: TopicKey, body: Bytes) -> Payload {
-    Payload::message(subject(topic), Intent::Publish, body)
+    Payload::message(subject(topic), Intent::Publish, None, body)
 }
 
 /// Returns a body that starts with this number, and has so many more bytes.
@@ -70,7 +70,7 @@ fn draw_call(rng: &mut Rng, call: u32) -> Payload {
 
 /// Returns one message or a batch to queue, and each of its messages alone.
 fn draw_messages(rng: &mut Rng, subject: &Subject, number: u32) -> (Payload, Vec<Payload>) {
-    let alone = |body| Payload::message(subject.clone(), Intent::Publish, body);
+    let alone = |body| Payload::message(subject.clone(), Intent::Publish, None, body);
     if rng.chance(0.7) {
         let payload = alone(body(100 * number, draw_len(rng)));
         return (payload.clone(), alloc::vec![payload]);
@@ -86,11 +86,11 @@ fn draw_messages(rng: &mut Rng, subject: &Subject, number: u32) -> (Payload, Vec
 
 /// Returns each message of a batch alone, or else the message itself.
 fn split(mut received: Received) -> Vec<Payload> {
-    let (Header::Tell { intent, .. }, Some(subject)) = (received.header, &received.subject) else {
+    let (Header::Tell { intent, heirs, .. }, Some(subject)) = (received.header, &received.subject) else {
         return alloc::vec![received.to_payload()];
     };
     let bodies = iter::once(received.body).chain(iter::from_fn(|| received.run.pop_front()));
-    bodies.map(|body| Payload::message(subject.clone(), intent, body)).collect()
+    bodies.map(|body| Payload::message(subject.clone(), intent, heirs, body)).collect()
 }
 
 fn is_same(one: &Payload, other: &Payload) -> bool {

@@ -4,6 +4,7 @@
 
 mod calls;
 mod facts;
+mod jobs;
 mod locks;
 mod messages;
 mod state;
@@ -12,7 +13,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 pub use self::facts::Facts;
-use crate::history::{Flush, Place, Process};
+use crate::history::{Flush, Inbox, Message, Place, Process};
 use crate::plan::{How, Step, is_many};
 
 macro_rules! laws {
@@ -43,7 +44,10 @@ laws! {
     TrueMissed: "`Missed` counts only messages that were lost.",
     Lossless: "Between two running processes, nothing is lost under backpressure or within the limits.",
     Confirmed: "An inbox with backpressure delivers each message that a flush or a leave has confirmed.",
-    Job: "A confirmed job starts, unless its worker crashes or reports that it could not leave cleanly.",
+    Arrived: "A flush succeeds only after a message to one member has reached it, however long ago that was sent.",
+    Job: "A confirmed job runs to its end, unless its worker crashes or reports that it could not leave cleanly.",
+    PassedOn: "Without a fault, a job for any worker runs if one of them stays, however the others leave.",
+    Counted: "A message reaches nobody if its sender was told of no receiver.",
     Taken: "Without a fault, a message for any one of several members reaches one.",
     InForce: "A subscription is in force after a flush, and for the replies to what its member sends afterwards.",
     Readable: "A value of a compatible type is readable.",
@@ -54,13 +58,16 @@ laws! {
     Answered: "Without a fault, a call that leaves enough time gets its response.",
     Served: "A call fails with `NoHandler` only if no member serves its topic.",
     Awaited: "A call waits for a server that has left, because that server may restart.",
-    Drained: "A leave gives running requests a second to finish.",
+    Drained: "A leave lets running requests finish.",
     Share: "One-way jobs leave most of a worker's time to waiting calls.",
     RunsToEnd: "With `run_to_end`, a handler finishes although its call is cancelled, and each of many members runs one.",
     Cancelled: "Dropping a call drops its handler.",
     Replaced: "A service ends when its topic is served again.",
     Steady: "A repeated call is as quick as the second one.",
     Durable: "After a successful flush or leave, a write outlives its writer.",
+    Removed: "The key-values of a process end with the store of the next one.",
+    Knows: "A member that claims to know the cluster has the state channels of the members that run.",
+    Mirror: "A map that follows a watch ends equal to the source.",
     Current: "A reader catches up with a running writer.",
     Prompt: "Without a fault, a small change of key-values reaches each copy within a few round trips.",
     Ready: "`stores_ready` waits for the values of departed members, and fails only for a cause.",
@@ -131,6 +138,7 @@ pub fn judge(facts: &Facts<'_>) -> Verdict {
     verdict.demand(Law::Rest, panic.is_none(), || (Subject::Run, panic.unwrap_or_default()));
     if verdict.violations.is_empty() {
         messages::judge(facts, &mut verdict);
+        jobs::judge(facts, &mut verdict);
         calls::judge(facts, &mut verdict);
         state::judge(facts, &mut verdict);
         locks::judge(facts, &mut verdict);
@@ -194,7 +202,41 @@ fn must_succeed(facts: &Facts<'_>, flush: &Flush) -> bool {
     if early.any(|message| matches!(&message.how, Some(How::Tell(to)) if !is_many(to.as_ref()))) {
         return false;
     }
-    // Manual: "Both return `true` if all data has arrived and no message is still queued for a local handler."
+    // Manual: "`flush` of a write or broadcast from this state | fails | succeeds | fails"
+    let is_absent = |seed: &String| {
+        facts.runs_of(seed).all(|run| facts.process(run).started + facts.settle > flush.began)
+    };
+    let has_absent_seed = facts.plan.seeds.iter().any(is_absent);
+    if !facts.joins_at_once(flush.process)
+        && (has_absent_seed || !facts.is_in_cluster(flush.process, flush.began))
+    {
+        return false;
+    }
+    // Manual: "or if no other member opens a store within 3 s"
+    let has_store = |process: usize| facts.process(process).store_opened.is_some_and(|at| at <= flush.began);
+    let is_holder = |other: usize| other != flush.process && has_store(other) && facts.ending(other) > end;
+    if has_store(flush.process) && history.processes.len() > 1 && !(0..history.processes.len()).any(is_holder)
+    {
+        return false;
+    }
+    // Manual: "A flush fails once for messages that were lost since the previous flush"
+    let may_lack_receiver = |message: &Message| {
+        let inboxes = || history.inboxes.iter().filter(|it| it.options().covers(&message.topic));
+        let lasts = |it: &Inbox| it.closed.is_none() && facts.ending(it.process) > end;
+        let is_heir =
+            |it: &Inbox| lasts(it) && it.service().is_some() && it.opened + facts.settle <= message.began;
+        let has_heir = !jobs::is_named(message) && facts.is_calm() && inboxes().any(is_heir);
+        !has_heir
+            && (inboxes().next().is_none() || !inboxes().all(|it| lasts(it) && it.opened <= message.began))
+    };
+    if history
+        .messages
+        .iter()
+        .any(|it| it.process == flush.process && it.is_for_one() && may_lack_receiver(it))
+    {
+        return false;
+    }
+    // Manual: "Both return `true` if all data has arrived, and each handler and queued job has finished"
     let mut own_inboxes = history.inboxes.iter().filter(|inbox| inbox.process == flush.process);
     if own_inboxes.any(|inbox| inbox.service().is_some_and(|it| flush.is_leave || it.streams())) {
         return false;
