@@ -8,7 +8,7 @@ use std::sync::mpsc;
 use std::thread;
 use std::time::Duration;
 
-use adapter_tokio::talk::{CallError, CallOptions, Dest, OwnedDest, Talk, Topic, member};
+use adapter_tokio::talk::{CallError, CallOptions, Dest, OwnedDest, SubscribeOptions, Talk, Topic, member};
 use adapter_tokio::{Fact, Handle, Key, State};
 use tokio::runtime::Runtime;
 
@@ -106,15 +106,16 @@ fn a_member_can_start_at_the_address_of_one_whose_runtime_has_just_ended() {
 fn members_that_end_with_one_runtime_confirm_the_messages_of_each_other() {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
     let start = |name: &str| member("runtimes", name, Key::from_bytes([7; 32])).bind("127.0.0.1:0");
-    let members = runtime.block_on(async {
+    let (members, _inboxes) = runtime.block_on(async {
         let (alice, _) = start("alice").spawn().expect("it starts");
         let (bob, _) = start("bob").join(alice.local_addr()).spawn().expect("it starts");
+        let inboxes = [&alice, &bob].map(|member| member.subscribe(&[&WORK], SubscribeOptions::new()));
         for member in [&alice, &bob] {
             member.timeout(TIMEOUT, member.wait_for(|all| all.len() == 2)).await.expect("they meet");
         }
         alice.tell(Dest::named("bob"), &WORK, &()).expect("it is queued");
         bob.tell(Dest::named("alice"), &WORK, &()).expect("it is queued");
-        [alice, bob]
+        ([alice, bob], inboxes)
     });
     drop(runtime);
     let later = Runtime::new().expect("a runtime");
@@ -133,6 +134,8 @@ fn tell_a_paused_member() -> [(Runtime, Handle<Talk>); 2] {
         member("runtimes", name, Key::from_bytes([7; 32])).bind("127.0.0.1:0").tolerated_pause(TIMEOUT)
     };
     let (bob, _) = theirs.block_on(async { start("bob").spawn() }).expect("it starts");
+    // The message needs an inbox for as long as bob runs.
+    std::mem::forget(bob.subscribe(&[&WORK], SubscribeOptions::new()).expect("an inbox"));
     let (alice, _) =
         ours.block_on(async { start("alice").join(bob.local_addr()).spawn() }).expect("it starts");
     let meet = || alice.timeout(TIMEOUT, alice.wait_for(|members| members.len() == 2));

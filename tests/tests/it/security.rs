@@ -73,16 +73,28 @@ fn a_missing_test_is_detected() {
 }
 
 #[test]
-fn every_crate_but_the_simulated_kernel_forbids_unsafe_code() {
+fn only_the_simulated_kernel_and_the_exit_hook_have_unsafe_code() {
     let workspace = read(&root().join("Cargo.toml"));
     assert!(workspace.contains("\nunsafe_code = \"forbid\"\n"));
     let members =
         workspace.split_once("members = [").and_then(|(_, rest)| rest.split_once(']')).expect("a list").0;
-    for member in members.split('"').skip(1).step_by(2).filter(|member| *member != "sim-kernel") {
+    let has_own_lints = |member: &&str| ["sim-kernel", "swim-driver"].contains(member);
+    for member in members.split('"').skip(1).step_by(2).filter(|member| !has_own_lints(member)) {
         let manifest = read(&root().join(member).join("Cargo.toml"));
         assert!(
             manifest.contains("[lints]\nworkspace = true"),
             "{member} does not use the lints of the workspace"
         );
     }
+
+    assert!(read(&root().join("swim-driver/Cargo.toml")).contains("\nunsafe_code = \"deny\"\n"));
+    let (mut paths, mut exempt) = (vec![root().join("swim-driver/src")], Vec::new());
+    while let Some(path) = paths.pop() {
+        match std::fs::read_dir(&path) {
+            Ok(entries) => paths.extend(entries.map(|entry| entry.expect("a file").path())),
+            Err(_) if read(&path).contains("unsafe_code") => exempt.push(path),
+            Err(_) => {}
+        }
+    }
+    assert_eq!(exempt, [root().join("swim-driver/src/system/at_exit.rs")]);
 }
