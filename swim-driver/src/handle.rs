@@ -16,7 +16,6 @@ use swim_core::{
 };
 
 use crate::events::{Changes, Events, Watch};
-use crate::io::Binding;
 use crate::limits::IoStats;
 use crate::state::{Phase, Shared, State, Version};
 use crate::{Error, sockets};
@@ -506,7 +505,7 @@ impl<M: Machine> Handle<M> {
     pub fn socket_fds(&self) -> Vec<Arc<dyn AsFd + Send + Sync>> {
         let state = self.owner.shared.lock();
         let Phase::Running { io, .. } = &state.phase else { return Vec::new() };
-        let Binding::Bound(bound) = &io.binding else { return Vec::new() };
+        let crate::io::Binding::Bound(bound) = &io.binding else { return Vec::new() };
         let streams = io.streams.iter().map(|(_, stream)| &stream.socket);
         streams.chain([&bound.datagrams, &bound.listener]).map(|socket| Arc::clone(socket) as _).collect()
     }
