@@ -1,14 +1,12 @@
 //! The runtime of tokio, and the sockets that it watches.
 
-use std::future::{Future, pending};
-use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::pin::{Pin, pin};
-use std::task::Context;
+use std::task::{Context, Poll, Waker};
 use std::time::{Duration, Instant};
 
 use swim_driver::Reactor;
 use tokio::runtime::Handle;
-use tokio::task::yield_now;
+use tokio::task::{coop, yield_now};
 use tokio::time::{Sleep, sleep};
 
 #[cfg(windows)]
@@ -47,17 +45,18 @@ impl Reactor for Tokio {
         let _pending = pin!(yield_now()).poll(cx);
     }
 
-    fn is_shut_down(&self) -> bool {
-        // Tokio has no query for that, but it then cancels a new task before `spawn` returns.
-        let probe = self.0.spawn(pending::<()>());
-        let is_cancelled = probe.is_finished();
-        probe.abort();
-        is_cancelled
+    fn poll_budget(cx: &mut Context<'_>, _operation: u64) -> Poll<()> {
+        // Dropping the guard returns the unit.
+        coop::poll_proceed(cx).map(drop)
     }
 
-    fn runtime_id(&self) -> Option<u64> {
-        // The id is opaque. A collision would only make a member give up as early as one that shares its runtime.
-        Some(BuildHasherDefault::<DefaultHasher>::default().hash_one(self.0.id()))
+    fn spend_budget(units: u32) {
+        let mut cx = Context::from_waker(Waker::noop());
+        for _ in (0..units).take_while(|_| coop::has_budget_remaining()) {
+            if let Poll::Ready(unit) = coop::poll_proceed(&mut cx) {
+                unit.made_progress();
+            }
+        }
     }
 }
 

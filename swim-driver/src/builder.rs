@@ -11,8 +11,6 @@ use swim_core::{
     RegisterError, SeedList, ZONE, is_reserved, read_zone,
 };
 #[cfg(feature = "talk")]
-use swim_talk::internal::TalkInternals as _;
-#[cfg(feature = "talk")]
 use swim_talk::{Talk, TalkConfig};
 use tracing::warn;
 
@@ -22,6 +20,7 @@ use crate::clock::{epoch_now, seed};
 use crate::discovery::{Discovery, LookupError, LookupResult, Resolve};
 use crate::endpoint::{Endpoint, HostPort, InvalidEndpoint, OwnEndpoint, PORT, parse_member};
 use crate::events::{Events, hide_loss_reports};
+use crate::exit;
 use crate::handle::{Handle, unexpected_end};
 use crate::io::Binding;
 use crate::key::{Ban, Identity, add_identity};
@@ -30,7 +29,7 @@ use crate::outbox::Outbox;
 use crate::routes::{SystemRoutes, follow_selector, ipv4_fallback, is_interface, select_address};
 use crate::selector::Selector;
 use crate::sockets::Sockets;
-use crate::state::{LossWarning, Shared, State};
+use crate::state::{Departure, LossWarning, Shared};
 use crate::state_file::{StateFile, absolute};
 use crate::transport::{self, Transport};
 use crate::turn::{Driving, start_on};
@@ -102,7 +101,7 @@ impl<S> Builder<S> {
     /// a NAT.
     ///
     /// With an interface or a range, as for [`bind`](Self::bind), the member announces the new address after a change. The
-    /// default port is then that of `bind`.
+    /// default port is that of `bind`.
     pub fn advertise(mut self, addr: impl ToString) -> Self {
         self.advertise = Some(addr.to_string());
         self
@@ -223,7 +222,10 @@ impl<S> Builder<S> {
         self
     }
 
-    /// Binds the sockets and starts the member. It leaves the cluster when the last handle is dropped.
+    /// Binds the sockets and starts the member. It leaves the cluster when the last handle is dropped, or the process exits.
+    ///
+    /// If an earlier member of this process with the same name or port is still leaving in the background, because its
+    /// runtime has ended or its blocking handle was dropped, this first waits for it.
     ///
     /// # Errors
     ///
@@ -234,7 +236,7 @@ impl<S> Builder<S> {
         if let Some(zone) = self.zone.as_ref().filter(|zone| read_zone(zone.as_bytes()).is_none()) {
             return Err(Error::Zone(zone.clone()));
         }
-        let place = self.bind_sockets()?;
+        let place = self.bind_sockets(&name)?;
         let (mut node, state) = self.create_node(&name, &place)?;
         let Place { binding, bound, is_fixed, discovery, follows_address, selector, .. } = place;
         node.watch_exits();
@@ -262,12 +264,7 @@ impl<S> Builder<S> {
                 // Watches stay open, and the node limits the time of all other streams.
                 let limits = Limits { stream_time: Duration::MAX, ..Limits::default() };
                 let options = Options { limits, farewell: Some(Node::leave) };
-                let deliver = |node: &mut Node, now| {
-                    if node.unconfirmed_channels() > 0 {
-                        node.leave(now);
-                    }
-                };
-                launch.start(node, options, Some(deliver), |_| {}, run, carry)
+                launch.start(node, options, Departure::of_member(Duration::ZERO, |_, _| {}), run, carry)
             }
             #[cfg(feature = "talk")]
             Kind::Talk(run, carry, start) => start(launch, node, self.messages, run, carry),
@@ -275,14 +272,14 @@ impl<S> Builder<S> {
     }
 
     /// Reads all addresses, and binds the sockets.
-    fn bind_sockets(&self) -> Result<Place, Error> {
+    fn bind_sockets(&self, name: &Name) -> Result<Place, Error> {
         let bind = match self.transport {
             Some(addr) => OwnEndpoint::Addr(addr.into()),
             None => self.bind.as_deref().map_or(Ok(OwnEndpoint::Port(PORT)), parse_bind)?,
         };
         let selected = self.advertise.as_deref().map(parse_selector).transpose()?.flatten();
         let fixed = self.advertise.as_deref().filter(|_| selected.is_none());
-        let mut advertise = match fixed.map(OwnEndpoint::parse).transpose()? {
+        let mut advertise = match fixed.map(|text| OwnEndpoint::parse(text, 0)).transpose()? {
             Some(OwnEndpoint::Port(port)) => Some(SocketAddr::from((Ipv4Addr::UNSPECIFIED, port)).into()),
             Some(OwnEndpoint::Addr(addr)) => Some(addr),
             None => None,
@@ -300,6 +297,7 @@ impl<S> Builder<S> {
             OwnEndpoint::Addr(addr) => addr.as_ip().is_none_or(|addr| addr.port() != 0),
             OwnEndpoint::Port(port) => *port != 0,
         };
+        exit::wait_for_predecessors(&self.cluster, name, |addr| bind.may_conflict_with(addr));
         let (binding, bound) = match bind {
             OwnEndpoint::Addr(addr) if self.transport.is_some() => {
                 (Binding::Carried(Outbox::default()), addr)
@@ -493,16 +491,7 @@ impl Launch {
         self.start(
             talk,
             options,
-            Some(Talk::leave_without_serving),
-            |state| {
-                state.draining = Some(|talk| talk.is_draining().into());
-                state.panic_warning = Some(|talk| {
-                    Some(format!(
-                        "a panic has ended this member before all had arrived: {}",
-                        talk.undelivered()?
-                    ))
-                });
-            },
+            Departure::of_member(config.leave_time, Talk::leave_without_serving),
             run,
             carry,
         )
@@ -512,8 +501,7 @@ impl Launch {
         self,
         machine: M,
         options: Options<M>,
-        deliver: Option<fn(&mut M, Instant)>,
-        configure: fn(&mut State<M>),
+        departure: Departure<M>,
         run: Start<S, M>,
         carry: Carry<M>,
     ) -> Result<S, Error>
@@ -521,11 +509,9 @@ impl Launch {
         M: Machine<Event: Send> + Membership + Send + 'static,
     {
         let name = machine.node().local().name().clone();
-        let (handle, events, mut driving) = start_on(machine, self.binding, self.bound, options);
+        let (handle, events, mut driving) =
+            start_on(machine, self.binding, self.bound, options, Some(departure));
         driving.has_own_thread = self.has_own_thread;
-        // If the runtime ends first, requests in progress are lost, so there is no reason to wait for them.
-        driving.farewell = Some(|member, now| member.leave_within(now, Duration::ZERO));
-        driving.deliver = deliver;
         let shared = Arc::clone(handle.shared());
         if self.follows_address {
             handle.follow_address(&self.discovery.addrs)?;
@@ -536,14 +522,13 @@ impl Launch {
         if let Some(state) = self.state {
             state.keep(&handle, SAVE_INTERVAL, |_| {})?;
         }
+        exit::register(&shared, Some((self.cluster.clone(), name.clone())));
         let _first = shared.cluster.set(self.cluster);
         shared.lock().name = Some(name);
         shared.lock().end_warning = Some(|member| {
             unexpected_end(member.node()).map(ToString::to_string).or_else(|| member.leave_warning())
         });
-        shared.lock().delivering = Some(|member| member.is_delivering().into());
         shared.lock().loss_warning = Some(LossWarning::new(M::node));
-        configure(&mut shared.lock());
         let started = run(handle.clone(), hide_loss_reports(events), driving)?;
         if let Some(carry) = carry {
             carry.into_inner().unwrap_or_else(PoisonError::into_inner)(&shared)?;
@@ -581,7 +566,7 @@ fn parse_bind(text: &str) -> Result<OwnEndpoint, Error> {
         Some((selector, port)) => {
             Ok(OwnEndpoint::Addr(SocketAddr::new(select(&selector, None)?, port.unwrap_or(PORT)).into()))
         }
-        None => OwnEndpoint::parse(text),
+        None => OwnEndpoint::parse(text, PORT),
     }
 }
 

@@ -16,7 +16,8 @@ use super::Tasks;
 use super::voter_file::VoterFile;
 use crate::clock::Time;
 use crate::handle::Handle;
-use crate::state::Shared;
+use crate::lock::ThreadId;
+use crate::state::{Shared, State};
 use crate::state_file::with_suffix;
 
 /// Interval at which a member with a claim looks at its clock. That counts a suspend of the host, but no timer of the driver does.
@@ -104,6 +105,7 @@ impl Handle<Talk> {
         }
         let mut state = shared.lock();
         state.log_warnings();
+        state.release_leases = Some(release_leases);
         if config.keeps_waiting {
             state.machine.keep_waiting_for_locks();
         }
@@ -198,10 +200,12 @@ impl Locks {
 
     async fn acquire(&self, name: &str, deadline: Option<Instant>) -> Result<Lease, LockError> {
         let shared = self.cluster.shared();
+        shared.budget.proceed().await;
         loop {
             let id = shared
                 .while_running(|talk, now| talk.claim_lock(now, name, deadline.map(|at| at.since(now))));
             let id = id.unwrap_or(Err(LockError::Leaving))?;
+            shared.lock().claims.insert(id.number(), (id, ThreadId::current()));
             let claim = Arc::new(Claim { shared: Arc::clone(shared), id, tasks: Arc::default() });
             // Releases the claim if this future is dropped.
             let mut lease = Lease { claim, name: name.into(), token: 0, _cluster: self.cluster.clone() };
@@ -221,7 +225,8 @@ impl Locks {
 
 /// A held lock. The member renews it in the background, and dropping this releases it.
 ///
-/// Drop it only after all work under it has ended, and before the member leaves.
+/// Drop it only after all work under it has ended, and before the member leaves. A thread that exits the process releases
+/// the leases that it was the last to acquire or check.
 #[must_use = "dropping a lease releases its lock"]
 pub struct Lease {
     claim: Arc<Claim>,
@@ -304,10 +309,19 @@ impl Drop for Lease {
     fn drop(&mut self) {
         let Claim { shared, id, tasks } = &*self.claim;
         if !shared.process.is_forked() {
+            shared.lock().claims.remove(&id.number());
             shared.while_lent(|talk, now| talk.release_claim(now, *id));
             shared.stop_waiting(id.number());
             tasks.wake_by_ref();
         }
+    }
+}
+
+/// Releases the leases of a thread that exits the process, and so will neither drop them nor work under them. Other threads
+/// run on during the leave, and have to drop theirs.
+fn release_leases(state: &mut State<Talk>, now: Instant, exiting: ThreadId) {
+    for (_, (claim, _)) in state.claims.extract_if(.., |_, (_, thread)| *thread == exiting) {
+        state.machine.release_claim(now, claim);
     }
 }
 
@@ -325,7 +339,9 @@ impl Claim {
         let Some(mut state) = self.shared.lock_unless_forked().filter(|state| !state.has_ended()) else {
             return ended;
         };
-
+        if let Some((_, thread)) = state.claims.get_mut(&self.id.number()) {
+            *thread = ThreadId::current();
+        }
         let now = self.shared.clock.now();
         let claim = state.machine.claim_state(now, self.id);
         // The driver has a deadline for whatever this call may have caused.
