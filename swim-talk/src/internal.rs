@@ -17,7 +17,7 @@ pub use crate::version::{VERSION, has_other_version};
 
 share_methods! {
     trait TalkInternals for Talk {
-        fn is_draining(self: &Self) -> bool;
+
         fn has_claims(self: &Self) -> bool;
         fn wait_for_stores(self: &mut Self) -> Result<Option<u64>, StoreError>;
         fn tell_named(self: &mut Self, now: Instant, to: Dest<'_>, topic: TopicId, name: &str, body: Bytes) -> Result<usize, SendError>;

@@ -76,6 +76,7 @@ impl Handle<Talk> {
     }
 
     async fn wait_for_stores(&self, mut wait: StoresWait) -> Result<(), StoreError> {
+        self.shared().budget.proceed().await;
         poll_fn(|cx| {
             let mut state = self.shared().lock();
             match state.machine.poll_stores(&mut wait)? {

@@ -10,6 +10,8 @@ use swim_core::Instant;
 
 /// The time of calls for each unit of that of jobs.
 const CALL_SHARE: usize = 2;
+/// A worker that has been idle for this long has no call left to which it owes anything.
+const IDLE_TIME: Duration = Duration::from_secs(1);
 
 #[derive(Default)]
 pub(super) struct Turns {
@@ -41,8 +43,7 @@ impl Turns {
     }
 
     fn lead_at(&self, now: Instant, taken: usize) -> Duration {
-        // An idle worker has no call left to which it owes anything.
-        if taken == 0 && self.updated < now {
+        if taken == 0 && self.updated + IDLE_TIME <= now {
             return Duration::ZERO;
         }
         let time_of =

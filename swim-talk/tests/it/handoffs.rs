@@ -5,7 +5,7 @@ use std::time::Duration;
 use sim::{Cluster, Kernel};
 use swim_core::Machine as _;
 use swim_core::internal::NodeInternals as _;
-use swim_talk::internal::TalkInternals as _;
+
 use swim_talk::{CallOptions, Dest, StoreConfig, StoreWrite};
 
 use crate::app::{App, Apps as _, ECHO, Members, cluster, id, member, ms, run};

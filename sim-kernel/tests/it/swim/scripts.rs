@@ -142,7 +142,8 @@ fn a_member_that_is_its_own_seed_is_the_first_one() {
         member("alone").bind("7000").spawn()?.0.joined()?;
         member("by-name").bind("7001").join("script:7001").spawn()?.0.joined()?;
         member("by-loopback").bind("7002").join("127.0.0.1:7002").spawn()?.0.joined()?;
-        assert!(start.elapsed() < SECOND, "{:?}", start.elapsed());
+        assert!(start.elapsed() < 3 * SECOND, "each starts within a second, but {:?}", start.elapsed());
+        let start = Instant::now();
         member("of-two").join("script").join("gone").spawn()?.0.joined()?;
         assert!(start.elapsed() >= 4 * SECOND, "{:?}", start.elapsed());
         Ok(())

@@ -168,12 +168,6 @@ impl Talk {
         })
     }
 
-    /// Returns whether this member leaves, and still waits for requests, messages or the release of a lock. For drivers.
-    #[must_use]
-    pub(crate) fn is_draining(&self) -> bool {
-        self.leaving.as_ref().is_some_and(|leaving| leaving.leave.end().is_none())
-    }
-
     /// Returns whether this member leaves, and waits for messages of its program.
     pub(super) fn is_delivering(&self) -> bool {
         let Some(leaving) = self.leaving.as_ref().filter(|it| it.leave.end().is_none()) else { return false };
