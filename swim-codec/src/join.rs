@@ -58,7 +58,7 @@ impl FrameWriter<'_> {
                 JoinMessage::Referral(addr) => writer.message(kind::REFERRAL, |writer| addr.write(writer)),
                 JoinMessage::Retry => writer.message(kind::RETRY, |_| {}),
                 JoinMessage::Listening(millis) => {
-                    writer.message(kind::LISTENING, |writer| millis.write(writer))
+                    writer.message(kind::LISTENING, |writer| millis.write(writer));
                 }
             })
     }

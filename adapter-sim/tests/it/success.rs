@@ -414,7 +414,7 @@ fn a_map_that_follows_a_watch_loses_each_key_that_its_owner_removes_or_ends_with
             if runs.replace(1) == 0 {
                 own.write(keys().fold(StoreWrite::new(), |write, key| write.set(key, "1")))?;
                 cluster.sleep(secs(6)).await;
-                own.write(keys().fold(StoreWrite::new(), |write, key| write.remove(key)))?;
+                own.write(keys().fold(StoreWrite::new(), StoreWrite::remove))?;
             }
             pending().await
         });

@@ -184,7 +184,7 @@ impl Node {
         // repairs its table does.
         let has_joined_here = match exchange.phase {
             Phase::AwaitingRequest(Request::Records { ref sums, channels }) => {
-                sums.is_none() && channels.is_none_or(|differing| differing.is_empty())
+                sums.is_none() && channels.is_none_or(Buckets::is_empty)
             }
             _ => true,
         };

@@ -223,7 +223,7 @@ impl Sync {
             (JoinStatus::Joined, wait) => *wait = Wait::Joined,
             // Further seeds do not prolong the wait.
             (JoinStatus::Joining { .. }, Wait::Between { since, until }) => {
-                *until = (*since + JOIN_TIME).max(*until)
+                *until = (*since + JOIN_TIME).max(*until);
             }
             _ => self.first_join.start_wait(now),
         }

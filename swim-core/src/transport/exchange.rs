@@ -159,7 +159,7 @@ impl Referrals {
                 }
                 Ok(JoinMessage::Retry) => self.retry_after = Some(Duration::ZERO),
                 Ok(JoinMessage::Listening(millis)) => {
-                    self.retry_after = Some(Duration::from_millis(millis.into()))
+                    self.retry_after = Some(Duration::from_millis(millis.into()));
                 }
                 Ok(_) => {}
                 Err(_) => return false,

@@ -192,7 +192,6 @@ impl OwnStore {
 
     /// Removes a key.
     ///
-
     /// # Errors
     ///
     /// See [`Talk::write_store`].

@@ -334,9 +334,9 @@ impl InboxQueue {
 
     pub(crate) fn on_started(&mut self, now: Instant, from: MemberId, is_job: bool) {
         if is_job {
-            self.turns.on_job_started(now)
+            self.turns.on_job_started(now);
         } else {
-            self.turns.advance(now, self.taken())
+            self.turns.advance(now, self.taken());
         }
         self.active.push(from);
         self.last_start = now;

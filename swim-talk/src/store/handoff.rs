@@ -288,7 +288,7 @@ impl Holder {
                 match confirmation {
                     Some(Confirmation { is_leaving: true, .. }) => return self.state = State::Leaving,
                     Some(Confirmation { version, has_offered, .. }) => {
-                        self.on_response(version, wanted.0, lists_estate && has_offered)
+                        self.on_response(version, wanted.0, lists_estate && has_offered);
                     }
                     None => {}
                 }

@@ -414,7 +414,7 @@ impl Store {
         match received {
             Received::Update(part, input) => self.on_update(cx, part, input),
             Received::Query(id, _, Some(Query::Updates(request))) => {
-                self.server.accept(cx, id, &request, &self.copies)
+                self.server.accept(cx, id, &request, &self.copies);
             }
             Received::Query(id, ..) => {
                 count(&mut cx.stats.store_updates_rejected);

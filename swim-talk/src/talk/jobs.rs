@@ -286,7 +286,7 @@ impl Talk {
             Some(_) if !job.has_arrived => cx.on_message(Intent::Tell, job.message),
             Some(inbox) => cx.push_message(inbox, cx.id, job.message),
             None if *author == cx.id && cx.is_running() || !job.has_arrived => {
-                cx.report_dropped(cx.id, 1, LossCause::NoInbox)
+                cx.report_dropped(cx.id, 1, LossCause::NoInbox);
             }
             None => {
                 let (count, cause) =

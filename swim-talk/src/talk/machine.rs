@@ -207,9 +207,9 @@ impl Talk {
                 let (is_proven, heirs) = (is_proven && author == from, heirs.map(Box::new));
                 let message = Incoming { from: author, subject, is_proven, stamp: None, heirs, body, run };
                 if message.heirs.is_some() {
-                    self.on_job(from, message, is_forwarded)
+                    self.on_job(from, message, is_forwarded);
                 } else {
-                    cx.on_message(intent, message)
+                    cx.on_message(intent, message);
                 }
             }
             // The sender may still know an earlier process of this member.
