@@ -122,15 +122,19 @@ impl Broadcasts {
 
     /// Sends the broadcasts that have waited for the join.
     pub(crate) fn send_after_join(&mut self, cx: &mut Context) {
-        let (epoch, last) = self.numbering.last();
         self.joined = cx.now;
+        self.renew_waiting(cx);
         let count = core::mem::take(&mut self.before_join);
-        let origin = Origin::new(cx.id, epoch);
-        // Members skip what is older than their start, and the seed may have started just now.
-        for number in (last + 1).saturating_sub(count)..=last {
-            self.store.reset_age(cx.now, origin, number);
-        }
         self.send_last(cx, count);
+    }
+
+    /// Treats the broadcasts that wait for the join as sent now. Members skip what is older than their start, and the seed may
+    /// have started just now.
+    fn renew_waiting(&mut self, cx: &Context) {
+        let (epoch, last) = self.numbering.last();
+        for number in (last + 1).saturating_sub(self.before_join)..=last {
+            self.store.reset_age(cx.now, Origin::new(cx.id, epoch), number);
+        }
     }
 
     fn send_to_all(&mut self, cx: &mut Context, payload: &Payload) {

@@ -197,6 +197,7 @@ impl Broadcasts {
         first: u64,
         last: u64,
     ) {
+        self.renew_waiting(cx);
         // On a slow link, each request would otherwise add another copy of what is still on its way.
         let number = |payload: &Payload| match payload.header {
             Header::Broadcast(header) if header.origin == origin => Some(header.number),

@@ -217,8 +217,8 @@ fn a_member_that_leaves_waits_for_one_copy_of_a_long_write_or_warns() {
             run(&mut cluster, ms(10));
         }
         assert_eq!(values(&cluster, nodes[0], id(1)).len(), copied);
-        let warning = cluster.with(nodes[1], |app, _| app.talk.next_warning()).unwrap();
-        assert_eq!(warning.is_some_and(|warning| warning.contains("leave_within")), copied == 0);
+        let missing = cluster.app(nodes[1]).talk.undelivered();
+        assert_eq!(missing.is_some_and(|missing| missing.members[0].lacks_store), copied == 0);
     }
 }
 

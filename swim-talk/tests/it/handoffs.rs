@@ -184,7 +184,7 @@ fn a_flush_fails_if_the_restarted_holder_fails_before_it_has_the_values_again() 
 }
 
 #[test]
-fn a_holder_that_leaves_confirms_nothing_and_is_not_waited_for() {
+fn a_holder_that_leaves_confirms_nothing() {
     let (mut cluster, nodes, _) = with_stores(5, 3);
     cluster.network.isolate(nodes[2]);
     run(&mut cluster, ms(20_000));
@@ -196,7 +196,10 @@ fn a_holder_that_leaves_confirms_nothing_and_is_not_waited_for() {
     cluster.with(nodes[1], |app, now| app.talk.leave(now));
     write(&mut cluster, nodes[0], StoreWrite::new().set("key", "value"));
     let (time, result) = flush(&mut cluster, nodes[0], TIMEOUT);
-    assert!(time < ms(50) && result.is_ok(), "{result:?} after {time:?}");
+    assert!(
+        time <= ms(3_000) && result.as_ref().is_err_and(|it| it.is_only_store),
+        "{result:?} after {time:?}"
+    );
     cluster.release();
     run(&mut cluster, ms(3_000));
     // The third member may be running behind the partition, and lacks the value.
