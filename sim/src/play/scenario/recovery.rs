@@ -367,8 +367,10 @@ impl<M: Participant> Recovery<'_, M> {
             self.pass(CRASH, &all);
             self.apply(MemberFault::Leave(fourth));
             // It first spreads its last tags.
-            let until = self.world.cluster.now() + HANDOFF_MAX;
-            while self.running().contains(&fourth) && self.world.cluster.now() < until {
+            for _ in 0..HANDOFF_MAX.as_nanos() / TRY.as_nanos() {
+                if !self.running().contains(&fourth) {
+                    break;
+                }
                 self.world.cluster.run_for(TRY);
             }
             self.pass(LEAVE, &all);
