@@ -46,7 +46,7 @@ use crate::{Events, Handle, run};
 pub type Builder = swim_driver::Builder<(Handle<Talk>, Events<Talk>)>;
 
 /// Configures a member that exchanges messages, in the same way as [`crate::member`]. Its handle also has the functions
-/// for messages. When the last handle is dropped, the member completes the requests in progress, for up to 1 s,
+/// for messages. When the last handle is dropped, the member completes the requests in progress, for up to 8 s,
 /// delivers its messages, and then leaves. The process does not wait for that, so await [`leave`](Handle::leave) before `main`
 /// returns.
 pub fn member(cluster: &str, name: &str, keys: impl Into<Keyring>) -> Builder {

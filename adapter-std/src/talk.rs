@@ -46,7 +46,7 @@ use crate::{Events, Handle, Keyring};
 pub type Builder = swim_driver::Builder<(Handle<Talk>, Events<Talk>)>;
 
 /// Configures a member that exchanges messages, in the same way as [`crate::member`]. Its handle also has the functions
-/// for messages. When the last handle is dropped, the member completes the requests in progress, for up to 1 s,
+/// for messages. When the last handle is dropped, the member completes the requests in progress, for up to 8 s,
 /// delivers its messages, and then leaves. The exit of the process waits for that.
 ///
 /// An [`OwnStore`], [`Locks`] and a [`Lease`] count as handles.

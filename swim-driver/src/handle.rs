@@ -320,10 +320,10 @@ impl<M: Membership> Handle<M> {
     }
 
     /// Leaves the cluster, and waits until the driver has stopped. A member that exchanges messages first completes the
-    /// requests in progress, for up to 1 s, and waits until all that it has sent or written has arrived: as long as bytes
-    /// make progress, and for up to 8 s. Any member waits until another one has its writes to state channels.
+    /// requests in progress, and waits until all that it has sent or written has arrived, as long as bytes make progress.
+    /// Both together take up to 8 s. Any member waits until another one has its writes to state channels.
     ///
-    /// Returns `true` if all data has arrived and the leave has completed. Otherwise a warning in the log names the missing data.
+    /// Returns `true` if all data has arrived, all handlers have finished and the leave has completed. Otherwise the log names the cause.
     /// If all other members have failed, unconfirmed writes count as lost.
     ///
     /// The leave completes when other members confirm it, or after [`leave_timeout`](swim_core::Config::leave_timeout).

@@ -417,7 +417,7 @@ class Cluster(Running):
     async def leave(self, within: float | None = None) -> bool:
         """Leave the cluster, so that the other members do not report a failure. Called at the end of `async with`.
 
-        Requests in progress get 1 s. Then it waits like `flush`, as long as bytes make progress and for up to 8 s.
+        Requests in progress finish. Then it waits like `flush`, as long as bytes make progress. Both take up to 8 s.
         `within` sets one deadline for requests and messages instead, and defaults to `leave_within` of `member`. Its
         last second is for announcing the leave, which can take up to 3 s if no member confirms it.
 
