@@ -113,7 +113,12 @@ fn a_member_whose_runtime_has_ended_returns_errors() {
     };
     members[0].set("role", "primary").expect("it runs");
     drop(runtime);
-    assert!(members[0].is_closed());
+    // It leaves on a thread of its own.
+    let is_closed = |_| {
+        std::thread::park_timeout(std::time::Duration::from_millis(10));
+        members[0].is_closed()
+    };
+    assert!((0..3_000).any(is_closed));
     assert!(matches!(members[0].set("role", "replica"), Err(Error::Register(_))));
     assert!(members[0].subscribe(&[&ADD], SubscribeOptions::new()).is_err());
 }
