@@ -482,10 +482,10 @@ impl Replies {
             }
             TypedCallEvent::Error(Some(from), why) => {
                 let fault = match why.kind() {
- CallErrorKind::TimedOut => info.fault(handle, &why),
- _ => with_member(fault(&why), name_of(handle, from)),
- };
- let reply = of(from, None, Some(fault));
+                    CallErrorKind::TimedOut => info.fault(handle, &why),
+                    _ => with_member(fault(&why), name_of(handle, from)),
+                };
+                let reply = of(from, None, Some(fault));
                 self.called.insert(from);
                 Some(vec![reply])
             }
@@ -495,7 +495,7 @@ impl Replies {
                 Some(vec![reply])
             }
             TypedCallEvent::Done { .. } if !self.has_failed => Some(self.not_called()),
-_ => None,
+            _ => None,
         }
     }
 
