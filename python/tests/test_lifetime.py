@@ -80,7 +80,8 @@ async def test_a_seed_that_never_responds_is_named(member, caplog):
             own = carol.subscribe("news")
             assert await carol.reading("news", timeout=100) == ["carol"]
             own.close()
-        assert [await bob.leave(), await carol.leave()] == [False, True]
+        # The new store of carol replaces the values of an earlier process, which no member has learned.
+        assert [await bob.leave(), await carol.leave()] == [False, False]
     assert "1 message reached no other member" in caplog.text
 
 
