@@ -138,7 +138,11 @@ class Play:
                 status, last_lines = -signal.SIGINT, ["KeyboardInterrupt"]
             case row, _:
                 status, last_lines = 143 if row == "sigterm" else 0, []
-        assert (await subject.process.wait(), output.splitlines()[-1:]) == (status, last_lines), output
+        lines = output.splitlines()
+        if self.cell.case == "stream":
+            # The leave reports the endless handler, unless the event loop has cancelled it before.
+            lines = [line for line in lines if not line.startswith("left before its handlers had ended: 1;")]
+        assert (await subject.process.wait(), lines[-1:]) == (status, last_lines), output
 
     async def end_with_messages(self):
         async with self.process(sys.executable, "-c", RECEIVER, self.key) as receiver:
