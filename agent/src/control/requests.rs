@@ -55,7 +55,7 @@ impl Agent {
             }
             Request::Event(event) => {
                 reject_internal("Events", &event.name)?;
-                self.messages.send(&event.name, &event.payload, event.coalesce).map(|()| Reply::Done)
+                self.messages.send(&event.name, &event.payload, event.coalesce).await.map(|()| Reply::Done)
             }
             Request::Tags(tags) => {
                 let changed = changes::set_tags(&self.handle, &self.overrides, &tags);
@@ -80,7 +80,10 @@ impl Agent {
                     let _sent = self.handle.with(|talk, now| talk.prune_store(now, name.id()));
                 }
                 let payload = [&[u8::from(prune)], node.as_bytes()].concat();
-                self.messages.send(&format!("{INTERNAL}force-leave"), &payload, false).map(|()| Reply::Done)
+                self.messages
+                    .send(&format!("{INTERNAL}force-leave"), &payload, false)
+                    .await
+                    .map(|()| Reply::Done)
             }
             Request::InstallKey(_) | Request::UseKey(_) | Request::RemoveKey(_) | Request::ListKeys => {
                 self.handle_key_request(&request).await.map(Reply::Keys)

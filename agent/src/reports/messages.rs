@@ -19,8 +19,8 @@ use swim_core::{Instant, MemberId, Name};
 use swim_talk::internal::SubscribeInternals as _;
 use swim_talk::internal::TalkInternals as _;
 use swim_talk::{
-    CallError, CallErrorKind, CallEvent, CallId, CallOptions, Delivery, FormatName, InboxId, Message,
-    OwnedDest, Raw, RawResponse, RequestId, ResponseError, Stamp, SubscribeOptions, Talk, TopicId,
+    Bytes, CallError, CallErrorKind, CallEvent, CallId, CallOptions, Delivery, FormatName, InboxId, Message,
+    OwnedDest, Raw, RawResponse, RequestId, ResponseError, SendError, Stamp, SubscribeOptions, Talk, TopicId,
 };
 
 use crate::adapter::Handle;
@@ -44,6 +44,8 @@ const COALESCES: u8 = 1;
 const REPORTED_MAX: usize = 1_024;
 /// Time in which a new member receives earlier events.
 const REPLAY_TIME: Duration = Duration::from_secs(3);
+/// Maximum time for which an event waits for the earlier ones.
+const ROOM_TIME: Duration = Duration::from_secs(15);
 /// Error of a member without a response. It is part of the protocol.
 const NO_RESPONSE: &str = "no answer";
 /// Prefix of the events and queries that agents send to each other. Users do not see them.
@@ -132,12 +134,17 @@ impl Messages {
         messages
     }
 
-    /// Sends an event to all members, including this one.
-    pub(crate) fn send(&self, name: &str, payload: &[u8], coalesce: bool) -> Result<(), String> {
-        let body = self.body(name, payload, if coalesce { COALESCES } else { 0 })?;
+    /// Sends an event to all members, including this one. It waits while earlier events fill a queue.
+    pub(crate) async fn send(&self, name: &str, payload: &[u8], coalesce: bool) -> Result<(), String> {
+        let body = Bytes::from(self.body(name, payload, if coalesce { COALESCES } else { 0 })?);
         let topic = TopicId::new(&format!("{EVENTS}{name}"), Raw::NAME);
-        let sent = self.handle.with(|talk, now| talk.broadcast(now, topic, body.into()));
-        sent.map(drop).map_err(|error| error.to_string())
+        let mut may_wait = true;
+        loop {
+            match self.handle.with(|talk, now| talk.broadcast(now, topic, body.clone())) {
+                Err(SendError::Full) if may_wait => may_wait = self.handle.flush(ROOM_TIME).await.is_ok(),
+                sent => return sent.map(drop).map_err(|error| error.to_string()),
+            }
+        }
     }
 
     /// Sends a query to the members for which `is_asked` returns true.
