@@ -28,6 +28,10 @@ impl<T: Transport> Links<T> {
         self.peers.iter().filter(|(_, peer)| peer.gone.is_none()).map(|(member, _)| member).collect()
     }
 
+    pub(crate) fn own_run(&self) -> u64 {
+        self.peers.own_run()
+    }
+
     /// Removes the messages without a response, and their gaps, that have not left this member completely.
     pub(crate) fn withdraw_messages(&mut self, to: MemberId) -> Vec<Payload> {
         self.lanes.take_where((to, Lane::Bulk), |payload| Budget::of(payload) == Budget::Streams)
@@ -62,10 +66,15 @@ impl<T: Transport> Links<T> {
 
 /// The receiver's side.
 impl<T: Transport> Links<T> {
-    /// Handles the body of a [`Header::Farewell`].
-    pub(crate) fn on_farewell(&mut self, from: MemberId, mut body: &[u8]) {
+    /// Handles the body of a [`Header::Farewell`]of the process with this run.
+    pub(crate) fn on_farewell(&mut self, from: MemberId, run: u64, mut body: &[u8]) {
+        // The leave may have overtaken it, and ended the session.
+        let arrived = self.peers.arrived(from).filter(|it| it.run == run).map_or(0, |it| it.packets);
         while let Ok(((packet, gap), rest)) = postcard::take_from_bytes::<(u64, &[u8])>(body) {
             body = rest;
+            if packet < arrived {
+                continue;
+            }
             if let Some(peer) = self.peers.get_mut(from) {
                 let gaps = &mut peer.session.lane(Lane::Bulk).1.farewell;
                 gaps.extend((gaps.len() < GAPS_MAX).then(|| (packet, Bytes::copy_from_slice(gap))));

@@ -15,6 +15,8 @@ use core::time::Duration;
 use swim_codec::{Greeting, SessionEnd};
 use swim_core::{Epoch, Instant, MemberId, StreamId};
 
+use super::session::Arrived;
+
 /// Maximum number of queued bytes that a lane sends in a flight. More would delay the handshake on a slow path.
 pub(super) const QUEUED_MAX: usize = 4 << 10;
 /// Number of forgotten ends that are remembered.
@@ -44,22 +46,26 @@ impl Flight {
     }
 }
 
-/// The last end of each member whose session this process has given up, the oldest first.
+/// The last end of each member whose session this process has given up, the oldest first, with what had arrived in that session.
 #[derive(Default)]
 #[cfg_attr(test, derive(Clone, Hash))]
-pub(super) struct Forgotten(VecDeque<(MemberId, SessionEnd)>);
+pub(super) struct Forgotten(VecDeque<(MemberId, SessionEnd, Option<Arrived>)>);
 
 impl Forgotten {
-    pub(super) fn add(&mut self, member: MemberId, end: Option<SessionEnd>) {
+    pub(super) fn add(&mut self, member: MemberId, end: Option<SessionEnd>, arrived: Option<Arrived>) {
         let Some(end) = end else { return };
-        self.0.retain(|&(other, _)| other != member);
+        self.0.retain(|&(other, ..)| other != member);
         if self.0.len() == FORGOTTEN_MAX {
             self.0.pop_front();
         }
-        self.0.push_back((member, end));
+        self.0.push_back((member, end, arrived));
+    }
+
+    pub(super) fn arrived(&self, member: MemberId) -> Option<Arrived> {
+        self.0.iter().find(|&&(other, ..)| other == member)?.2
     }
 
     pub(super) fn of(&self, member: MemberId) -> Option<SessionEnd> {
-        self.0.iter().find(|&&(other, _)| other == member).map(|&(_, end)| end)
+        self.0.iter().find(|&&(other, ..)| other == member).map(|&(_, end, _)| end)
     }
 }

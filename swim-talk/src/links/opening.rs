@@ -459,7 +459,11 @@ impl<T: Transport> Links<T> {
                         return self.abort(cx, stream);
                     }
                     // The peer counts its own flight to the session that ends here.
-                    self.peers.forgotten.add(member, (greeting.known == Some(own)).then_some(greeting.own));
+                    self.peers.forgotten.add(
+                        member,
+                        (greeting.known == Some(own)).then_some(greeting.own),
+                        None,
+                    );
                     return self.renew(cx, member);
                 }
             }

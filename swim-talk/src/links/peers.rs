@@ -29,7 +29,7 @@ use super::flow::Queued;
 use super::in_flight::Tally;
 use super::lanes::{Lane, LaneKey, Need};
 use super::link::{Link, LinkState};
-use super::session::{Outbound, Session};
+use super::session::{Arrived, Outbound, Session};
 use super::transport::{Listed, Transport, Wire};
 use super::{Deadline, LinkContext, LinkEvent, Links};
 use crate::header::Header;
@@ -116,6 +116,17 @@ impl Peers {
         self.get(member).is_some_and(|peer| peer.gone.is_some())
     }
 
+    /// Returns what has arrived in the last session with a member, even if that rests or has ended.
+    pub(super) fn arrived(&self, member: MemberId) -> Option<Arrived> {
+        let session = self.get(member).map(|peer| &peer.session).or_else(|| self.resting.get(&member));
+        session.and_then(Session::arrived).or_else(|| self.forgotten.arrived(member))
+    }
+
+    /// Returns the run in the ends of this process; 0 before its first session.
+    pub(super) fn own_run(&self) -> u64 {
+        self.last_end.map_or(0, |end| end.run)
+    }
+
     /// Returns the peer of a member, with its resting session or a new one.
     pub(super) fn activate(&mut self, node: &mut impl Transport, member: MemberId) -> &mut Peer {
         let Self { active, resting, last_end, .. } = self;
@@ -135,7 +146,7 @@ impl Peers {
         self.resting.insert(member, session);
         if self.resting.len() >= RESTING_MIN.max(2 * self.rested) {
             for (member, session) in self.resting.extract_if(.., |&member, _| node.listed(member).is_none()) {
-                self.forgotten.add(member, session.peer());
+                self.forgotten.add(member, session.peer(), session.arrived());
             }
             self.rested = self.resting.len();
         }
@@ -366,7 +377,7 @@ impl<T: Transport> Links<T> {
         let Some(peer) = self.peers.get_mut(member) else { return };
         let ended = mem::replace(&mut peer.session, Session::new(own));
         (peer.gone, peer.leaves) = (None, false);
-        self.peers.forgotten.add(member, ended.peer());
+        self.peers.forgotten.add(member, ended.peer(), ended.arrived());
         self.peers.unacked -= ended.unacked_len();
         if let Some(gone) = gone {
             self.deadlines.remove(&(gone.since + KEPT_FOR, Deadline::Forget(member)));

@@ -67,6 +67,14 @@ pub(super) enum Meeting {
     Unordered,
 }
 
+/// How many packets with messages have come from a process.
+#[derive(Clone, Copy)]
+#[cfg_attr(test, derive(Hash))]
+pub(super) struct Arrived {
+    pub(super) run: u64,
+    pub(super) packets: u64,
+}
+
 /// The peer has confirmed or sent a packet that cannot exist yet.
 pub(super) struct OutOfOrder;
 
@@ -99,6 +107,11 @@ impl Session {
 
     pub(super) fn peer(&self) -> Option<SessionEnd> {
         self.peer.map(|(end, _)| end)
+    }
+
+    /// Returns `None` before the first greeting.
+    pub(super) fn arrived(&self) -> Option<Arrived> {
+        Some(Arrived { run: self.peer()?.run, packets: self.inbound(Lane::Bulk).next() })
     }
 
     /// Judges the end of a peer in this epoch. `is_linked` is set if the present peer has an open link.

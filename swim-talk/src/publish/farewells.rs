@@ -32,7 +32,7 @@ impl Farewells {
             while let Some(entry) = entries.next_if(|entry| body.len() + entry.len() <= room) {
                 body.extend(entry);
             }
-            let header = Header::Farewell { id: cx.node.random() };
+            let header = Header::Farewell { id: cx.node.random(), run: cx.links.own_run() };
             self.unsent.push((to, Payload::new(header, body.into()).encode(), 0));
         }
     }
@@ -51,12 +51,12 @@ impl Publisher {
         }
     }
 
-    pub(crate) fn on_farewell(&mut self, cx: &mut Context, from: MemberId, id: u64, body: &[u8]) {
+    pub(crate) fn on_farewell(&mut self, cx: &mut Context, from: MemberId, id: u64, run: u64, body: &[u8]) {
         let seen = &mut self.farewells.seen;
         if !seen.contains(&id) {
             seen.truncate(SEEN_MAX - 1);
             seen.push_front(id);
-            cx.links.on_farewell(from, body);
+            cx.links.on_farewell(from, run, body);
         }
     }
 }

@@ -40,6 +40,32 @@ fn a_message_and_a_call_reach_a_thousand_members_within_a_second() {
     reach_all(1_001, 512, 1_000);
 }
 
+/// Returns the most memory that the sender of a long message and a long call to all has, at a few times, in bytes.
+fn memory_of_sender(size: usize, max_links: usize) -> i64 {
+    let after = |millis| {
+        let (mut cluster, nodes) = with_links(size, max_links);
+        let body = "x".repeat(200_000);
+        assert_eq!(cluster.tell(nodes[0], Dest::All, NEWS, body.clone().into()), Ok(size - 1));
+        cluster.ask(nodes[0], Dest::All, ECHO, body, CallOptions::new());
+        run(&mut cluster, ms(millis));
+        let sender = cluster.vanish(nodes[0]).map(|app| app.talk);
+        -allocation_counter::measure(|| drop(sender)).bytes_current
+    };
+    [0, 4, 8].into_iter().map(after).max().unwrap()
+}
+
+#[test]
+fn a_sender_keeps_one_copy_of_a_message_and_a_call_for_all_members() {
+    let bytes = memory_of_sender(33, 8);
+    assert!((400_000..3_000_000).contains(&bytes), "{bytes} bytes");
+}
+
+#[depth::large_test]
+fn a_message_and_a_call_to_a_thousand_members_take_a_tenth_of_their_copies_in_memory() {
+    let bytes = memory_of_sender(1_001, 512);
+    assert!(bytes < 40_000_000, "{bytes} bytes");
+}
+
 #[test]
 fn a_steady_feed_to_more_members_than_there_are_links_arrives_whole_and_in_order() {
     let (mut cluster, nodes) = with_links(21, 8);

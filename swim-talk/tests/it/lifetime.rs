@@ -104,6 +104,7 @@ fn a_leave_gives_up_after_eight_seconds_and_tells_both_sides() {
     run(&mut cluster, ms(10_000));
     let reader = cluster.app(nodes[1]);
     let read = reader.bodies().len() as u64;
+    // The sender withdraws the ninth message midway, so it counts as missed like the rest.
     assert_eq!((read, missed(reader)), (8, 12));
     let warning = cluster.app(nodes[0]).talk.leave_warning().unwrap();
     assert!(warning.contains("\"m1\" has not confirmed 12 messages"), "{warning}");

@@ -40,7 +40,7 @@ const LAYOUTS: [&str; 31] = [
     "t",           // Decline
     "g",           // WantLink
     "menn",        // Discarded
-    "nff",         // Farewell
+    "nnff",        // Farewell
     "b",           // Echo
 ];
 const GAP: u8 = 6;
