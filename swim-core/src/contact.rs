@@ -41,8 +41,6 @@
 //!   until one responds: up to `max_members`, each with about 400 bytes and its registers.
 //! * A node without a snapshot does not count members that had failed before its start. Neither does one whose snapshot has such a
 //!   member as live, if the peer from which it gets the table has restarted since the failure, too.
-//! * A snapshot has no ages. So once a member has answered a probe, the next snapshot has a silent member of the last one only if
-//!   the cluster has its tombstone.
 //! * If a snapshot does not record which failed members may still run, the node expects none of them.
 //! * A node without live peers notices about one `heal_interval` late that a doubt, or a tombstone after a restart, has expired.
 //! * A member that was seen to exit may have restarted behind a partition. The last member cannot know that.

@@ -24,6 +24,8 @@ pub(crate) enum Timer {
     Search,
     /// Pings a seed that is not a live member.
     AbsentSeed,
+    /// Asks a seed that has responded by datagrams for the checksum of its state channels again.
+    SeedChannels,
     /// Ends a leaving node.
     Leave,
     /// Reconnects to lost members.
@@ -50,7 +52,7 @@ pub(crate) enum Timer {
 
 /// Number of timers that exist once.
 const SINGLES: usize = FIRST_RELAY as usize;
-const FIRST_RELAY: u32 = 13;
+const FIRST_RELAY: u32 = 14;
 const FIRST_STREAM: u32 = FIRST_RELAY + 256;
 const FIRST_CONFLICT: u32 = FIRST_STREAM + 256;
 const FIRST_EXIT: u32 = FIRST_CONFLICT + 256;
@@ -74,6 +76,7 @@ impl Timer {
             Self::EarlyGossip => 10,
             Self::Search => 11,
             Self::AbsentSeed => 12,
+            Self::SeedChannels => 13,
             Self::Relay(slot) => FIRST_RELAY + u32::from(slot),
             Self::Stream(slot) => FIRST_STREAM + u32::from(slot),
             Self::Conflict(slot) => FIRST_CONFLICT + u32::from(slot),
@@ -99,6 +102,7 @@ impl Timer {
             10 => Self::EarlyGossip,
             11 => Self::Search,
             12 => Self::AbsentSeed,
+            13 => Self::SeedChannels,
             FIRST_RELAY..FIRST_STREAM => Self::Relay((number - FIRST_RELAY) as u8),
             FIRST_STREAM..FIRST_CONFLICT => Self::Stream((number - FIRST_STREAM) as u8),
             FIRST_CONFLICT..FIRST_EXIT => Self::Conflict((number - FIRST_CONFLICT) as u8),
@@ -356,6 +360,7 @@ mod tests {
             Timer::EarlyGossip,
             Timer::Search,
             Timer::AbsentSeed,
+            Timer::SeedChannels,
             Timer::Relay(0),
             Timer::Relay(255),
             Timer::Stream(0),

@@ -10,7 +10,7 @@ use adapter_sim::talk::{SubscribeOptions, Topic, TypedDelivery};
 use adapter_sim::{Cluster, Kernel, Link, NodeId};
 use swim_core::SeedList;
 
-use crate::{kept, secs};
+use crate::{kept, secs, set_seeds};
 
 const NEWS: Topic<u32> = Topic::new("news");
 const MS: Duration = Duration::from_millis(1);
@@ -22,10 +22,6 @@ fn cluster(seed: u64) -> Cluster {
     let mut cluster = Cluster::new(seed);
     cluster.network.set_kernel(Kernel::Linux);
     cluster
-}
-
-fn set_seeds(cluster: &mut Cluster, names: &[&str]) {
-    cluster.seeds = Some(names.iter().map(|&name| name.into()).collect());
 }
 
 /// Starts a first member `a` with a state channel, and returns the number of messages that it reads.
@@ -132,7 +128,8 @@ fn resolve_some(cluster: &mut Cluster, node: NodeId, seeds: &[NodeId]) {
 #[test]
 fn a_job_reaches_the_cluster_although_its_seed_still_resolves_names() {
     // The seed that `b` has from the start, and the time of its lookup.
-    let cases = [("", 120), ("", 3_000), ("b", 120), ("gone", 120), ("gone", 2_000), ("job", 120)];
+    let cases =
+        [("", 120), ("", 3_000), ("b", 120), ("gone", 120), ("gone", 2_000), ("job", 120), ("job", 2_500)];
     for (seed, (known, lookup)) in (0..).zip(cases) {
         let mut cluster = cluster(seed);
         let (server, read) = start_server(&mut cluster);
@@ -170,9 +167,9 @@ fn a_seed_whose_names_do_not_exist_lets_a_member_join_once_it_has_listened() {
 }
 
 #[test]
-fn seeds_that_find_each_other_wait_only_briefly_for_another_name() {
+fn seeds_that_find_each_other_wait_for_another_name_only_for_the_time_of_a_join() {
     // Without a lookup time, the name server does not respond.
-    for (lookup, limit) in [(Some(2), LISTENING + 70), (None, 1_300)] {
+    for (lookup, limit) in [(Some(2), LISTENING + 70), (None, 4_450)] {
         let mut cluster = cluster(1);
         set_seeds(&mut cluster, &[]);
         let nodes = ["a", "b", "c"].map(|name| cluster.spawn(name, |_| pending()));

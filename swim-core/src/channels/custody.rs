@@ -14,7 +14,8 @@
 //! * **A member that announces its leave confirms nothing.** Custody therefore only passes to a member that still runs, and that
 //!   has it in turn if it leaves a moment later.
 //! * **The announcement does not wait.** So if a whole cluster leaves, each node soon knows that no member stays.
-//! * **Bounded.** The node ends after [`leave_timeout`](crate::Config::leave_timeout) in any case.
+//! * **Bounded.** The node ends after [`leave_timeout`](crate::Config::leave_timeout) in any case. If it still has custody then,
+//!   and any member may be running, its leave reports that.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;

@@ -272,7 +272,7 @@ impl Channels {
 
 /// Returns the time for which a change is gossiped. Without a limit, a thousand writes would fill the gossip of all
 /// members for minutes, while anti-entropy takes seconds.
-fn gossip_time(cx: &Context) -> Duration {
+pub(crate) fn gossip_time(cx: &Context) -> Duration {
     cx.config.settle_time(cx.table.live()).saturating_mul(2)
 }
 

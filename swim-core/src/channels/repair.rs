@@ -40,7 +40,7 @@ pub(super) struct Repair {
 }
 
 impl Channels {
-    /// Returns the checksum for a ping, if it is to have one. Acks could not carry it: those to a member that sends from
+    /// Returns the checksum for a ping, if it is to have one. Not all acks could carry it: those to a member that sends from
     /// another address than the advertised one are no longer than its ping.
     pub(crate) fn checksum_for_ping(&self, cx: &mut Context) -> Option<u64> {
         let is_recent = cx.now.since(self.changed_at?) < gossip_time(cx);

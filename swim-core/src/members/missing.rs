@@ -1,7 +1,6 @@
 //! Members that may be running, and are not in the table: those of a snapshot, and silent ones whose tombstones have expired.
 //!
-//! Known limit: a node that restarts twice, and meets a member in between, can forget a silent peer. So can one that was down
-//! when that peer stopped responding, if the member that it rejoins through has restarted, too.
+//! A node that was down when a peer stopped responding cannot tell that from a leave, if all members that have seen it have restarted.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
@@ -20,6 +19,8 @@ pub struct MissingMember {
     registers: Vec<(Box<str>, u64, Box<[u8]>)>,
     was_live: bool,
     pub(crate) cause: Cause,
+    /// Date since which it is silent, in seconds since 1970, if a snapshot has that.
+    pub(crate) silent_since: Option<u32>,
 }
 
 /// Why a member is missing.
@@ -67,6 +68,7 @@ impl MissingMember {
             registers: Vec::new(),
             was_live,
             cause: Cause::Expired,
+            silent_since: None,
         }
     }
 

@@ -251,3 +251,7 @@ fn comparison_in<'a>(frame: &Frame<'a>) -> Option<ChannelMessage<'a>> {
     let mut messages = ChannelMessages::new(frame.body).map_while(Result::ok);
     messages.find(|message| !matches!(message, ChannelMessage::Record(_)))
 }
+
+pub(super) fn checksum_in(frame: &Frame<'_>) -> Option<u64> {
+    if let ChannelMessage::Checksum(sum) = comparison_in(frame)? { Some(sum) } else { None }
+}

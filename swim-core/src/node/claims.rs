@@ -1,6 +1,4 @@
 //! Merging the claims of other members: a new claim is accepted, confirmed first, or refuted.
-//!
-//! Known limit: a member that rejoins at another address and immediately leaves again may cause no `Joined` event.
 
 use core::cmp::Ordering;
 
@@ -162,6 +160,9 @@ impl Node {
         // Another address is a former one of this node, or that of another node with its name.
         let is_former = claim.epoch == local.epoch && claim.incarnation < local.incarnation;
         let has_ended = claim.epoch < local.epoch && state > State::Suspect;
+        if claim.epoch < local.epoch {
+            self.recent_tags.on_moved(self.cx.now);
+        }
         if !is_former && !has_ended {
             self.verify.look_for_duplicate(&mut self.cx, claim.addr.to_addr(), Some(claim.epoch));
         }

@@ -107,9 +107,16 @@ impl Node {
                 } else {
                     Vec::new()
                 };
+                // A node that joins by datagrams learns from it whether it has all state channels.
+                let has_checksum = PingPurpose::of(nonce) == Some(PingPurpose::Reconnect)
+                    && piggyback == Piggyback::Allowed
+                    && !self.cx.is_leaving()
+                    && !self.cx.channels.is_empty();
+                let checksum = has_checksum.then(|| ChannelMessage::Checksum(self.cx.channels.checksum()));
                 self.write_datagram(SealKey::Pair, to, piggyback, buf, |table, frame| {
                     let empty = frame.remaining();
                     let fits = frame.push(&ack);
+                    let _fits = checksum.is_some_and(|checksum| frame.push_channel(&checksum));
                     if is_check {
                         let before = frame.mark();
                         let _fits = frame.push(&Message::Claim(claim_of(&table.local())));

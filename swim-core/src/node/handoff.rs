@@ -183,6 +183,16 @@ impl Node {
         if self.handoff == Handoff::Ended(End::TagsCutShort) {
             return Some("left before its last tags had spread: allow more time".into());
         }
+        let may_be_missed = !self.cx.table.others().is_empty() || self.contact() == Contact::CutOff;
+        if self.handoff == Handoff::Ended(End::Arrived)
+            && self.channels.has_custody(&self.cx)
+            && may_be_missed
+        {
+            return Some(
+                "left before a member that stays had its recent state channel writes: check the network"
+                    .into(),
+            );
+        }
         let count = self.channels.count_unconfirmed();
         if matches!(self.handoff, Handoff::Idle | Handoff::Ended(End::Arrived | End::Alone)) || count == 0 {
             return None;

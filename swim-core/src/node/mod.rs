@@ -290,6 +290,7 @@ impl Node {
             Timer::Seed => self.sync.on_seed_timeout(&mut self.cx),
             // The search takes a step after each timer.
             Timer::Search => {}
+            Timer::SeedChannels => self.sync.on_seed_channels_timeout(&mut self.cx),
             Timer::AbsentSeed => self.sync.look_for_seeds(&mut self.cx),
             Timer::Leave => self.on_leave_timeout(),
             Timer::Handoff => self.on_handoff_timeout(),

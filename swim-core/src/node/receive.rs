@@ -9,6 +9,7 @@ use crate::event::Fact;
 use crate::gossip::Relay;
 use crate::members::row::{Precedence, Source};
 use crate::node::Node;
+use crate::node::channels::checksum_in;
 use crate::node::commands::JournalInput;
 use crate::replay::Verdict;
 use crate::stats::DropReason;
@@ -196,7 +197,7 @@ impl Node {
             Some(PingPurpose::Relay) => self.detector.on_relayed_ack(cx, sender, nonce),
             Some(PingPurpose::Check) => return self.on_check_ack(frame, nonce),
             Some(PingPurpose::Poll) => self.verify.poll.record_ack(sender, nonce),
-            Some(PingPurpose::Reconnect) => self.sync.on_reconnect_ack(cx, sender, nonce),
+            Some(PingPurpose::Reconnect) => self.sync.on_reconnect_ack(cx, sender, nonce, checksum_in(frame)),
             Some(PingPurpose::Hello) => self.replay.on_hello_ack(cx, sender, nonce),
             Some(PingPurpose::Exit) => self.detector.on_exit_ack(cx, nonce),
             None => false,

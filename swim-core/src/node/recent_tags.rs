@@ -1,12 +1,14 @@
 //! The tags that some members may lack when this node leaves. A member that knows of the leave reports no further change, so
 //! the last values have to be there first.
 //!
-//! Each ack of a leaving node carries them. If they do not fit, the [handoff](super::handoff) waits until gossip has spread them.
+//! Each ack of a leaving node carries them. If they do not fit, the [handoff](super::handoff) waits until gossip has spread them. It
+//! does so, too, after a restart at another address: a member ignores the tags until it has checked the former address.
 
 use alloc::vec::Vec;
 use core::cmp::Reverse;
 use core::time::Duration;
 
+use crate::channels::gossip_time;
 use crate::context::Context;
 use crate::machine::Instant;
 use crate::members::registers::{Register, is_reserved};
@@ -26,19 +28,25 @@ pub(super) struct RecentTags {
     settling: (u64, Duration),
     /// The last write, and when it will have had its time.
     last: Option<(Instant, Duration)>,
+    /// Time at which this node has learnt that its last run had another address.
+    moved_at: Option<Instant>,
 }
 
 impl RecentTags {
     /// Records a write, before it gets the next stamp.
     pub(super) fn on_write(&mut self, cx: &Context) {
         let now = cx.contact.time_in_contact;
-        let until = now + cx.config.settle_time(cx.table.live()).saturating_mul(2) + cx.config.probe_interval;
+        let until = now + gossip_time(cx) + cx.config.probe_interval;
         if self.have_settled(cx) {
             (self.settled, self.settling) = (cx.stamp, (cx.stamp, until));
         } else if self.settling.1 <= now {
             (self.settled, self.settling) = (self.settling.0, (cx.stamp, until));
         }
         self.last = Some((cx.now, until));
+    }
+
+    pub(super) fn on_moved(&mut self, now: Instant) {
+        self.moved_at.get_or_insert(now);
     }
 
     fn have_settled(&self, cx: &Context) -> bool {
@@ -59,13 +67,18 @@ impl RecentTags {
         tags
     }
 
-    /// Returns whether there are more than an ack carries, and gossip has not spread them yet.
+    /// Returns whether an ack would not bring them, and gossip has not spread them yet.
     pub(super) fn need_gossip(&self, cx: &Context) -> bool {
         let overhead = REGISTER_OVERHEAD + cx.table.local().name.as_str().len();
         let len = |tag: &Register| overhead + tag.key.len() + tag.value.as_deref().map_or(0, <[u8]>::len);
         let is_fresh = |(at, _): (Instant, _)| cx.now.since(at) < cx.config.settle_time(cx.table.live());
-        !cx.table.others().is_empty()
-            && (cx.gossip.has_own_registers() || self.last.is_some_and(is_fresh))
-            && ACK_LEN + self.iter(cx).map(len).sum::<usize>() > cx.config.datagram_limit.into()
+        let exceed_ack = || {
+            (cx.gossip.has_own_registers() || self.last.is_some_and(is_fresh))
+                && ACK_LEN + self.iter(cx).map(len).sum::<usize>() > cx.config.datagram_limit.into()
+        };
+        // First its seed checks the address, and then the others.
+        let check_time = cx.config.probe_timeout.saturating_mul(3) + cx.config.settle_time(cx.table.live());
+        let is_checked = self.moved_at.is_some_and(|at| cx.now.since(at) < check_time);
+        !cx.table.others().is_empty() && (is_checked && self.iter(cx).next().is_some() || exceed_ack())
     }
 }

@@ -2,6 +2,7 @@
 
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
+use core::time::Duration;
 
 use swim_codec::{
     AddrRef, ChannelRecord, Claim, Epoch, Keyring, MemberId, Name, Origin, Proof, Record, Snapshot,
@@ -32,32 +33,35 @@ use crate::timers::Timer;
 enum Saved {
     /// It was live when the node last heard any member. If it is dead, its accuser is [`NOBODY`].
     Live,
-    /// Its accuser is [`SILENCE`].
-    Silent,
+    /// It has been silent since this date, in seconds since 1970, or 0 if that is not known. Its accuser is the complement of that.
+    Silent(u32),
     /// It does not run. If it is dead, it has any other accuser.
     Gone,
 }
 
 const NOBODY: MemberId = MemberId::from_bytes([0; 8]);
-const SILENCE: MemberId = MemberId::from_bytes([0xff; 8]);
 
 impl Saved {
     fn read(claim: &Claim<'_>) -> Self {
         match claim.status {
             Status::Alive | Status::Suspect { .. } => Self::Live,
             Status::Dead { by } if by == NOBODY => Self::Live,
-            Status::Dead { by } if by == SILENCE => Self::Silent,
-            Status::Dead { .. } | Status::Left => Self::Gone,
+            Status::Dead { by } => {
+                u32::try_from(!u64::from_be_bytes(*by.as_bytes())).map_or(Self::Gone, Self::Silent)
+            }
+            Status::Left => Self::Gone,
         }
     }
 
     fn record(self, mut claim: Claim<'_>, member: MemberId) -> Record<'_> {
         // Any accuser can arrive in a claim, also one that has a meaning here.
         // A missing member whose time has run out still has the claim that it is alive.
-        if (claim.status.state() == State::Dead || self == Self::Silent) && Self::read(&claim) != self {
+        if (claim.status.state() == State::Dead || matches!(self, Self::Silent(_)))
+            && Self::read(&claim) != self
+        {
             let by = match self {
                 Self::Live => NOBODY,
-                Self::Silent => SILENCE,
+                Self::Silent(date) => MemberId::from_bytes((!u64::from(date)).to_be_bytes()),
                 Self::Gone => member,
             };
             claim.status = Status::Dead { by };
@@ -105,7 +109,9 @@ impl Node {
         for row in self.cx.table.rows().filter(|row| row.announced) {
             let saved = match Absence::of(&row, &self.cx.keyring) {
                 Some(Absence::Excused | Absence::Ended) => Saved::Gone,
-                Some(Absence::Silent) if !self.cx.contact.doubts(&row, &self.cx.keyring) => Saved::Silent,
+                Some(Absence::Silent) if !self.cx.contact.doubts(&row, &self.cx.keyring) => {
+                    Saved::Silent(self.date_before(self.cx.now.since(row.since)))
+                }
                 Some(Absence::Silent) | None => Saved::Live,
             };
             write(&saved.record(claim_of(&row), row.id));
@@ -118,7 +124,8 @@ impl Node {
             }
         }
         for member in self.cx.contact.missing.values().filter(|member| self.is_saved(member)) {
-            let saved = if member.was_live() { Saved::Live } else { Saved::Silent };
+            let saved =
+                if member.was_live() { Saved::Live } else { Saved::Silent(self.silent_since(member)) };
             write(&saved.record(member.claim(), member.name().id()));
             for message in member.register_messages() {
                 write(&Record::Register(message));
@@ -135,10 +142,23 @@ impl Node {
         writer.finish();
     }
 
-    /// A snapshot has no ages. So it keeps a silent member of the previous one only while the cluster has its
-    /// tombstone. Frequent restarts would otherwise keep it for ever.
+    /// Returns whether a member still counts as the tombstone that this node would have without its restarts.
     fn is_saved(&self, member: &MissingMember) -> bool {
-        (member.cause != Cause::Silent || self.cx.table.is_dead(member.id())) && !self.is_banned(member.id())
+        let is_due = self.silent_since(member) > self.date_before(self.cx.config.tombstone)
+            || self.cx.table.is_dead(member.id());
+        (member.cause != Cause::Silent || is_due) && !self.is_banned(member.id())
+    }
+
+    fn silent_since(&self, member: &MissingMember) -> u32 {
+        let restored_at = self.cx.contact.restored_at.filter(|_| member.cause != Cause::Expired);
+        let time = restored_at.map_or(self.cx.config.tombstone, |at| self.cx.now.since(at));
+        member.silent_since.unwrap_or_else(|| self.date_before(time))
+    }
+
+    /// Returns the date of this time ago, in seconds since 1970.
+    fn date_before(&self, time: Duration) -> u32 {
+        u32::try_from(Duration::from_millis(self.cx.epoch_now()).saturating_sub(time).as_secs())
+            .unwrap_or(u32::MAX)
     }
 }
 
@@ -243,6 +263,9 @@ impl Node {
                     if saved != Saved::Gone {
                         let mut member = MissingMember::new(name, &claim, saved == Saved::Live);
                         member.cause = Cause::Restored;
+                        if let Saved::Silent(date @ 1..) = saved {
+                            member.silent_since = Some(date);
+                        }
                         contact.add_missing(member, self.cx.config.max_members);
                     }
                 }

@@ -13,9 +13,8 @@ use crate::context::{Context, Lifecycle};
 use crate::machine::Instant;
 use crate::sync::Sync;
 use crate::sync::join_status::{JoinStatus, is_seed_responding};
-use crate::sync::search::is_restoring;
+use crate::sync::search::{ask_for_table, is_restoring};
 use crate::transport::Recipient;
-use crate::transport::exchange::{Attempt, Purpose};
 
 /// Attempts without a table after which the node also joins by datagrams. A lost packet delays a stream for no longer than these take.
 const STREAM_ATTEMPTS: u32 = 3;
@@ -104,8 +103,8 @@ impl Sync {
     }
 
     fn ask(&mut self, cx: &mut Context, member: Recipient) {
-        let (seed, attempt) = (member.addr.clone(), Attempt::Search { since: cx.now });
-        let _stream = cx.dial(Purpose::Join { seed: seed.clone(), attempt }, seed.clone());
+        let seed = member.addr.clone();
+        ask_for_table(cx, seed.clone());
         self.finder =
             Finder { asked: Some((member, cx.now)), attempts: self.finder.attempts.saturating_add(1) };
         if self.finder.lacks_streams() {

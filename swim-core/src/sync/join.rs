@@ -1,7 +1,7 @@
 //! Joining the cluster through seeds.
 //!
 //! A joining node receives a seed's whole table over a stream. If no stream reaches any seed, it pings the seeds, too,
-//! and compares tables with one that responds, like members do. If the seed has not joined either, a
+//! and compares tables and state channels with one that responds, like members do. If the seed has not joined either, a
 //! [search](super::search) follows.
 
 use alloc::vec::Vec;
@@ -46,6 +46,8 @@ pub(super) struct Join {
     pinged: usize,
     /// Number of rounds without a response.
     failed_rounds: u32,
+    /// A seed that has responded by datagrams, with the checksum of its state channels, until this node has those.
+    awaited_channels: Option<(Recipient, u64)>,
 }
 
 pub(super) struct Seed {
@@ -252,20 +254,49 @@ impl Sync {
         cx.table.shrink();
     }
 
-    /// Handles the ack of a seed, which may not be reachable over streams.
-    pub(super) fn join_by_datagram(&mut self, cx: &mut Context, seed: Recipient) {
+    /// Handles the ack of a seed, which may not be reachable over streams. `channels` is the checksum that came with it.
+    pub(super) fn join_by_datagram(&mut self, cx: &mut Context, seed: Recipient, channels: Option<u64>) {
         if !self.needs_seeds(cx) && !self.awaits_table() || cx.is_leaving() {
             return;
         }
-        if cx.is_live(seed.id) {
-            // The members have found this node already.
-            return self.on_seed_responded_by_datagram(cx, seed.addr, seed.id);
+        if !cx.is_live(seed.id) {
+            self.comparison.await_want(seed.id);
+            cx.send(Outgoing::FirstDigest { to: seed });
+        } else if let Some(sum) = channels.filter(|&sum| self.awaits_table() && sum != cx.channels.checksum())
+        {
+            // The checksum also makes this node request the records.
+            self.join.awaited_channels = Some((seed, sum));
+            cx.timers.set(Timer::SeedChannels, cx.now + cx.config.gossip_interval);
+        } else {
+            self.on_seed_responded_by_datagram(cx, seed.addr, seed.id);
         }
-        self.comparison.await_want(seed.id);
-        cx.send(Outgoing::FirstDigest { to: seed });
     }
 
-    pub(super) fn on_seed_responded_by_datagram(&mut self, cx: &mut Context, seed: Addr, member: MemberId) {
+    /// Handles the records that a seed has sent in datagrams. It knows this node now, so its next ack has the checksum of its channels.
+    pub(super) fn on_seed_compared(&mut self, cx: &mut Context, seed: &Recipient) {
+        if self.awaits_table() && cx.is_live(seed.id) {
+            self.ping_seed(cx, seed.addr.clone());
+        } else {
+            self.on_seed_responded_by_datagram(cx, seed.addr.clone(), seed.id);
+        }
+    }
+
+    /// Completes a join by datagrams if the state channels have arrived.
+    pub(super) fn review_channels(&mut self, cx: &mut Context) {
+        if let Some((seed, _)) = self.join.awaited_channels.take_if(|(_, sum)| *sum == cx.channels.checksum())
+        {
+            self.on_seed_responded_by_datagram(cx, seed.addr, seed.id);
+        }
+    }
+
+    /// Asks the seed for its checksum again, because either of the two may have got another write.
+    pub(crate) fn on_seed_channels_timeout(&mut self, cx: &mut Context) {
+        if let Some((seed, _)) = self.join.awaited_channels.take().filter(|_| !cx.is_leaving()) {
+            self.ping_seed(cx, seed.addr);
+        }
+    }
+
+    fn on_seed_responded_by_datagram(&mut self, cx: &mut Context, seed: Addr, member: MemberId) {
         self.on_table_received_by_datagram(cx, &seed);
         self.record_response(cx, seed, member);
     }
@@ -283,6 +314,7 @@ impl Sync {
 
     fn record_response(&mut self, cx: &mut Context, seed: Addr, member: MemberId) {
         self.join.record_member(cx, &seed, member);
+        self.join.awaited_channels = None;
         self.join.is_requested = false;
         if self.join.is_in_round || cx.timers.is_set(Timer::Join) {
             self.stop_rounds(cx);

@@ -205,6 +205,9 @@ impl Sync {
             // Only the member whose answer was lost can tell that from the repetition, and answer the other way.
             let unanswered = self.comparison.awaited.filter(|&member| needs_repeat && cx.is_live(member));
             let patience = self.comparison.patience;
+            if self.comparison.is_repeated && self.comparison.awaited == Some(sender) {
+                introduce_self(cx, sender);
+            }
             self.compare_with(cx, unanswered.unwrap_or(sender));
             self.comparison.is_repeated = needs_repeat;
             // A repetition is part of the same comparison. It also follows each answer over a stream, which has no want.
@@ -326,7 +329,7 @@ impl Sync {
         }
         let is_seed = self.join.is_requested && self.join.seeds.iter().any(|seed| seed.addr == peer.addr);
         if is_seed || self.finder.addr() == Some(&peer.addr) && self.finder.lacks_streams() {
-            self.on_seed_responded_by_datagram(cx, peer.addr.clone(), peer.id);
+            self.on_seed_compared(cx, peer);
         }
         let differing = cx.table.buckets().differing(want.sums());
         // The digest went to the member's known address, so the source of its response does not matter.
@@ -394,4 +397,12 @@ impl Sync {
 
 fn has_many_claims(cx: &Context) -> bool {
     cx.gossip.queued_claims() >= MANY_MIN.max(cx.table.live() / MANY_FRACTION)
+}
+
+/// Sends this node's claim to a member that answers no digest. It may know another address, and behind a proxy, the source of a
+/// datagram does not show the right one.
+fn introduce_self(cx: &mut Context, member: MemberId) {
+    if let Some(to) = cx.table.find_id(member).and_then(|index| cx.recipient(index)) {
+        cx.send(Outgoing::Correction { to, about: MemberIndex::LOCAL });
+    }
 }

@@ -195,8 +195,14 @@ impl Sync {
         }
     }
 
-    /// Handles the ack of a lost member or address. Returns `false` if it answers no ping.
-    pub(crate) fn on_reconnect_ack(&mut self, cx: &mut Context, sender: MemberId, nonce: Nonce) -> bool {
+    /// Handles the ack of a lost member or address, with the checksum of its state channels. Returns `false` if it answers no ping.
+    pub(crate) fn on_reconnect_ack(
+        &mut self,
+        cx: &mut Context,
+        sender: MemberId,
+        nonce: Nonce,
+        channels: Option<u64>,
+    ) -> bool {
         let place = self.reconnects.pending.iter().position(|(pending, target)| {
             *pending == nonce && !matches!(*target, Target::Member(member) if member != sender)
         });
@@ -225,7 +231,7 @@ impl Sync {
                     self.reconnects.has_dialed = cx.dial(purpose, addr).is_some();
                 }
             }
-            Target::Seed(addr) => self.join_by_datagram(cx, Recipient { addr, id: sender }),
+            Target::Seed(addr) => self.join_by_datagram(cx, Recipient { addr, id: sender }, channels),
             Target::AbsentSeed(addr) if cx.is_live(sender) => self.join.record_member(cx, &addr, sender),
             Target::AbsentSeed(_) => {}
         }

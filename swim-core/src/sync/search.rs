@@ -17,14 +17,10 @@
 //!
 //! * A host that accepts no connection within a probe timeout counts as down. Without a limit, each cold start beside a host that
 //!   is powered off would take the whole time for a join. So does one that sends nothing within two, such as a stopped process.
-//! * Once a member has responded, a node waits for its own lookups only in its first two probe timeouts. Seeds that have found each
-//!   other would otherwise all wait for a name server that does not respond.
+//! * A node waits for its own lookups until the time for a join is over. A name that has not resolved by then counts as down.
 //! * A search tries [`ADDRESSES_MAX`] addresses besides the attempts that were open at its start. It asks a member again only within
 //!   the time for a join, after which a correct member has stopped looking.
 //! * A member that is reached only by datagrams sends no referrals.
-//!
-//! Known limit: a join can take its whole time if the seeds that a member finds by name have joined it first, and another name
-//! does not resolve.
 
 use alloc::vec::Vec;
 use core::mem;
@@ -47,7 +43,7 @@ use crate::transport::exchange::{Attempt, Phase, Purpose, REFERRALS_MAX, Referra
 /// with all others.
 const ADDRESSES_MAX: usize = REFERRALS_MAX;
 /// A member that resolves its seeds is tried again after the gossip interval divided by this, which is 50 ms in a data centre. Later
-/// it is the age of the search divided by this, so that a slow lookup costs few attempts.
+/// it is the age of the search divided by this, so that a slow lookup costs few attempts, but at most a gossip interval.
 const RETRY_DIVISOR: u32 = 4;
 
 /// A search in progress.
@@ -100,7 +96,8 @@ impl Search {
     }
 
     fn next_retry(&self, cx: &Context) -> Instant {
-        cx.now + cx.config.gossip_interval.max(cx.now.since(self.since)) / RETRY_DIVISOR
+        let interval = cx.config.gossip_interval;
+        cx.now + (interval.max(cx.now.since(self.since)) / RETRY_DIVISOR).min(interval)
     }
 }
 
@@ -181,6 +178,7 @@ impl Sync {
     #[inline]
     pub(crate) fn continue_search(&mut self, cx: &mut Context) {
         if self.awaits_table() {
+            self.review_channels(cx);
             self.review_search(cx);
         }
     }
@@ -212,8 +210,7 @@ impl Sync {
         }
         if awaited_attempts(cx).next().is_none() && search.resumes_at <= cx.now {
             for addr in mem::take(&mut search.queued) {
-                let attempt = Attempt::Search { since: cx.now };
-                let _stream = cx.dial(Purpose::Join { seed: addr.clone(), attempt }, addr);
+                ask_for_table(cx, addr);
             }
         }
         if awaited_attempts(cx).next().is_none() && search.queued.is_empty() && !search.awaited.is_empty() {
@@ -273,15 +270,14 @@ impl Sync {
             addrs.extend(self.join.untried_seeds().chain(saved).take(room).cloned());
         }
         let awaits_finder = self.finder.addr().is_some() && self.first_join.deadline(cx).is_some();
-        let retry_soon = (self.awaits_lookups(cx) || awaits_finder).then_some(Duration::ZERO);
+        let retry_soon =
+            (self.awaits_lookups(cx) || awaits_finder || awaits_local_seed(cx)).then_some(Duration::ZERO);
         Referrals { addrs, retry_after: retry_soon.or_else(|| self.first_join.time_to_listen(cx)) }
     }
 
     /// Returns whether the driver may still find a seed that is worth the wait.
     fn awaits_lookups(&self, cx: &Context) -> bool {
-        self.is_resolving_seeds()
-            && self.first_join.deadline(cx).is_some()
-            && (self.search.is_none() || self.first_join.is_younger_than(cx, seed_timeout(cx)))
+        self.is_resolving_seeds() && self.first_join.deadline(cx).is_some()
     }
 
     /// Returns whether this node may still find members that it does not know.
@@ -300,6 +296,23 @@ impl Sync {
 /// Returns whether a stream is open to a saved peer that has responded to a datagram, and will send its table.
 pub(super) fn is_restoring(cx: &Context) -> bool {
     cx.exchanges.purposes().any(|purpose| matches!(purpose, Purpose::Restore))
+}
+
+/// Opens a stream for a join outside of the rounds. If there are too many streams, a later attempt follows.
+pub(super) fn ask_for_table(cx: &mut Context, addr: Addr) {
+    let attempt = Attempt::Search { since: cx.now };
+    let _stream = cx.dial(Purpose::Join { seed: addr.clone(), attempt }, addr);
+}
+
+/// Returns whether this node tries a seed at an address that other hosts cannot use, although they can reach this node.
+fn awaits_local_seed(cx: &Context) -> bool {
+    let is_local = |addr: &Addr| addr.as_ip().is_none_or(|addr| addr.ip().is_loopback());
+    // Only in a round, which waits for no other node's join.
+    let is_local_seed = |purpose: &Purpose| {
+        matches!(purpose, Purpose::Join { seed, attempt: Attempt::Round { since } }
+            if is_local(seed) && cx.now < *since + seed_timeout(cx))
+    };
+    !is_local(&cx.table.local().addr()) && cx.exchanges.purposes().any(is_local_seed)
 }
 
 /// Returns the addresses of the attempts to join that may still succeed soon. One without a response so far has the time at which

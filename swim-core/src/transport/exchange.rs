@@ -141,7 +141,7 @@ impl Phase {
 pub(crate) struct Referrals {
     pub(crate) addrs: Vec<Addr>,
     /// Time after which the member may know more. It is zero while the member resolves the names of its seeds, or waits for one that
-    /// has found it.
+    /// has found it or that only its host can reach.
     pub(crate) retry_after: Option<Duration>,
 }
 

@@ -373,3 +373,27 @@ fn a_node_joins_through_the_member_that_finds_it_and_stays_joined_when_it_gets_f
         assert_eq!(lab.node.join_status(), JoinStatus::Joined);
     }
 }
+
+#[test]
+fn a_join_by_datagrams_completes_only_with_all_state_channels() {
+    for (count, writes) in [(0, false), (1, false), (60, false), (1, true)] {
+        let mut world = World::joined(2);
+        for number in 0..count {
+            let now = world.now;
+            world.node(1).set_state(now, &format!("flag/{number}"), &[7; 400]).unwrap();
+        }
+        world.pass(30 * SECOND);
+        world.drops_streams = true;
+        world.enter(3, 3, 10, 1);
+        if writes {
+            let now = world.now;
+            world.node(3).set_state(now, "own", b"on").unwrap();
+        }
+        let has_joined = (0..3_000).any(|_| {
+            world.pass(10 * MS);
+            world.node(3).join_status() == JoinStatus::Joined
+        });
+        assert!(has_joined);
+        assert_eq!(world.node(3).channels("flag/").count(), count);
+    }
+}

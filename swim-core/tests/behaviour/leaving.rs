@@ -4,7 +4,7 @@ use std::slice::from_ref;
 use std::time::Duration;
 
 use swim_codec::{Message, Status};
-use swim_core::{Config, DropReason, Fact, Machine as _, Node, RegisterError, State};
+use swim_core::{Config, DropReason, Fact, Machine as _, Membership as _, Node, RegisterError, State};
 
 use crate::lab::{Lab, MS, Puppet, SECOND, Sent, ack, addr, claims, count, group, ping, the_node, to_epoch};
 use crate::world::World;
@@ -465,4 +465,53 @@ fn a_leaving_node_does_not_join() {
     lab.leave();
     lab.answer(stream, seed, &[seed.alive(0)]);
     assert_eq!(count!(lab, Fact::HasJoined { .. }), 0);
+}
+
+#[test]
+fn a_leave_reports_a_recent_write_of_another_member_that_it_could_not_hand_on() {
+    for (is_cut_off, warns) in [(Some(0), true), (Some(4), true), (Some(60), true), (None, false)] {
+        let mut world = World::joined(3);
+        let now = world.now;
+        world.node(1).set_state(now, "flag", b"on").unwrap();
+        world.pass(SECOND);
+        if let Some(time) = is_cut_off {
+            world.silent.extend([1, 3]);
+            drop([world.stop(1), world.stop(3)]);
+            world.pass(SECOND * time);
+        }
+        world.leave(2);
+        world.pass(10 * SECOND);
+        let warning = world.node(2).leave_warning();
+        assert_eq!(warning.is_some_and(|text| text.contains("recent state channel writes")), warns);
+    }
+}
+
+#[test]
+fn a_short_run_at_another_address_is_reported_with_its_tags() {
+    for has_left in [true, false] {
+        let mut world = World::joined(5);
+        if has_left {
+            world.leave(5);
+            world.pass(5 * SECOND);
+        }
+        world.stop(5);
+        world.pass(30 * SECOND);
+        world.facts.clear();
+        world.enter(5, 6, 11, 1);
+        world.pass(10 * MS);
+        world.set(6, "result", b"done");
+        world.leave(6);
+        world.pass(30 * SECOND);
+        for port in 1..=4 {
+            let kinds =
+                world.facts.iter().filter(|(at, ..)| *at == port).filter_map(|(.., fact)| match fact {
+                    Fact::Joined { .. } => Some("joined"),
+                    Fact::Updated { key, .. } if &**key == "result" => Some("result"),
+                    Fact::Left { .. } => Some("left"),
+                    Fact::Failed { .. } => Some("failed"),
+                    _ => None,
+                });
+            assert_eq!(kinds.collect::<Vec<_>>(), ["joined", "result", "left"], "at {port}");
+        }
+    }
 }

@@ -208,6 +208,25 @@ fn a_restored_node_is_alive_everywhere_at_the_same_address_and_at_another() {
     }
 }
 
+#[test]
+fn a_silent_member_is_remembered_across_restarts_for_the_time_of_a_tombstone() {
+    for (restarts, is_forgotten) in [(3, false), (12, true)] {
+        let mut world =
+            World::new(Config::lan().with(|config| config.tombstone = 200 * SECOND)).with_members(3);
+        restart_all(&mut world, 1_800_000_000_000 - 40_000);
+        world.pass(10 * SECOND);
+        world.stop(3);
+        world.pass(30 * SECOND);
+        for restart in 0..restarts {
+            restart_all(&mut world, 1_800_000_000_000 + 20_000 * restart);
+            world.pass(20 * SECOND);
+        }
+        world.leave(2);
+        world.pass(5 * SECOND);
+        assert_eq!(world.node(1).contact().knows_cluster(), is_forgotten, "{restarts} restarts");
+    }
+}
+
 fn restart_all(world: &mut World, epoch: u64) {
     for (port, node) in std::mem::take(&mut world.nodes) {
         world.restore(port, port, epoch, &node.snapshot());
