@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::facts::{INBOX, OVERHEAD, Sent};
 use super::{Facts, Law, Subject, Verdict};
 use crate::BROADCAST_REPAIR;
-use crate::history::{Call, Flush, Inbox, Item, Job, Message, seconds};
+use crate::history::{Call, Flush, Inbox, Item, Job, Message, Process, seconds};
 use crate::plan::{Fault, How, Serve, To};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -234,8 +234,13 @@ impl Reading<'_> {
         // Manual: "That excludes broadcasts, and messages that still wait for the join."
         owed.retain(|&number| {
             let message = self.message(number);
-            let is_unreported =
-                (message.is_broadcast() || message.is_joining) && has_given_up(self.facts, message.process);
+            // Manual: "A first contact takes a round trip, so a shorter leave tells only the members that have heard from this one."
+            let Process { ending, ended, .. } = self.facts.process(message.process);
+            let is_brief = ending.zip(*ended).is_some_and(|(ending, ended)| {
+                ended - ending <= self.facts.round_trip && ending <= self.facts.since(message.process)
+            });
+            let is_unreported = (message.is_broadcast() || message.is_joining || is_brief)
+                && has_given_up(self.facts, message.process);
             // Manual: "`Missed` counts only messages whose publisher knew the subscriber."
             let is_unknown = message.is_broadcast() && !self.facts.is_retained(message) && message.is_joining;
             !is_unknown && (!is_unreported || self.facts.confirmation_of(number).is_some())

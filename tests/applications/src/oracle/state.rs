@@ -196,14 +196,18 @@ fn hands_over(facts: &Facts<'_>, write: &Write, flush: &Flush) -> bool {
     }
 }
 
-/// Returns whether each other process with a store stays, or has reported a clean leave or has ended before the writer's first flush.
+/// Returns whether each process with a store stays, or has reported a clean leave or has ended before the writer's first flush.
 fn do_holders_hand_on(facts: &Facts<'_>, writer: usize) -> bool {
     let flushes = facts.history.flushes.iter();
     let first_flush =
         flushes.filter(|it| it.process == writer).map(|it| it.began).fold(f64::INFINITY, f64::min);
     let mut processes = facts.history.processes.iter().enumerate();
+    let ended = facts.process(writer).ended.unwrap_or(f64::INFINITY);
+    let is_heir = processes
+        .clone()
+        .any(|(other, it)| other != writer && it.store_opened.is_some() && facts.ending(other) < ended);
     processes.all(|(other, process)| {
-        other == writer
+        other == writer && (!is_heir || facts.leave_of(writer).is_none_or(Flush::has_succeeded))
             || process.store_opened.is_none()
             || facts.stays(other)
             || process.ended.is_some_and(|ended| ended < first_flush)
