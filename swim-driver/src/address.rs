@@ -9,7 +9,7 @@
 use std::mem;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
-use swim_core::{Addr, DropReason, Incarnation, Instant, Member, Node, Record, Snapshot, State};
+use swim_core::{Addr, DropReason, Instant, Member, Node, Record, Snapshot};
 
 /// Addresses reserved for documentation, which no network uses: the route to them is the default route.
 const INTERNET: [IpAddr; 2] =
@@ -48,7 +48,7 @@ pub struct Evidence {
     pub has_remote_members: bool,
     /// Set if another member advertises the same address, and datagrams to it have come back to this node.
     pub leads_back: bool,
-    /// Set if this node was suspected, or a member with an address of the same family is. Only collected for a guess.
+    /// Set if this node was suspected, or several of its own probes have failed. Only collected for a guess.
     pub has_failed_probes: bool,
     /// The seed that has responded to the join. Only collected after failed probes.
     pub joined_through: Option<IpAddr>,
@@ -61,6 +61,8 @@ pub struct OwnAddress {
     ip: IpAddr,
     /// Set until another host has responded through an address of this member.
     is_guess: bool,
+    /// Set once another host has acked in the family of the guess, which therefore works.
+    has_ack_in_family: bool,
     /// Addresses that were given up because they were gone, the oldest first. One that failed is not among them.
     former: Vec<IpAddr>,
     /// The ack that was evaluated last.
@@ -80,6 +82,7 @@ impl OwnAddress {
             bound,
             ip,
             is_guess: true,
+            has_ack_in_family: false,
             former: Vec::new(),
             last_ack: None,
             last_source: None,
@@ -97,13 +100,9 @@ impl OwnAddress {
         let own = node.local().addr();
         let leads_back = node.stats().dropped_from(DropReason::LoopedBack) == Some(&own)
             && node.members().skip(1).any(|member| member.addr() == own);
-        let has_failed = |member: Member<'_>| {
-            matches!(member.state(), State::Suspect | State::Dead)
-                && ip(member).is_some_and(|ip| ip.is_ipv4() == self.ip.is_ipv4())
-        };
-        let has_failed_probes = self.is_guess
-            && (node.local().incarnation() != Incarnation::default()
-                || node.members().chain(node.departed()).any(has_failed));
+        // The first probe may have gone to a member that has just crashed.
+        let has_failed_probes =
+            self.is_guess && (node.stats().refutations > 0 || node.stats().probes_failed > 1);
         let has_responded = |seed: &&SocketAddr| node.joined_through(&(**seed).into()) == Some(Ok(()));
         let seed = if has_failed_probes { self.seeds.iter().find(has_responded) } else { None };
         Evidence {
@@ -158,7 +157,10 @@ impl OwnAddress {
             self.is_guess = false;
         }
         let answered = answered.filter(|ip| *ip != self.ip);
-        if self.is_guess && evidence.has_failed_probes {
+        self.has_ack_in_family |= evidence
+            .last_ack
+            .is_some_and(|(ip, _)| ip.is_ipv4() == self.ip.is_ipv4() && ip != self.ip && !ip.is_loopback());
+        if self.is_guess && evidence.has_failed_probes && !self.has_ack_in_family {
             let working = answered.or_else(|| routes.source_to(evidence.joined_through?));
             if let Some(next) = working.filter(|ip| ip.is_ipv4() != self.ip.is_ipv4() && !ip.is_loopback()) {
                 self.ip = next;

@@ -80,7 +80,9 @@ impl Budget {
 
     /// Pays for a future that may be ready at its first poll.
     pub(crate) async fn proceed(&self) {
-        let operation = id_of(self);
+        // It lies in the future, so its address differs from that of all others.
+        let place = 0_u8;
+        let operation = id_of(&place);
         std::future::poll_fn(|cx| self.poll(cx, operation, |_| Poll::Ready(()))).await;
     }
 }

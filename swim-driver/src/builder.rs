@@ -26,7 +26,7 @@ use crate::io::Binding;
 use crate::key::{Ban, Identity, add_identity};
 use crate::limits::{Limits, Options};
 use crate::outbox::Outbox;
-use crate::routes::{SystemRoutes, follow_selector, ipv4_fallback, is_interface, select_address};
+use crate::routes::{SystemRoutes, follow_selector, ipv4_fallback, is_alias, is_interface, select_address};
 use crate::selector::Selector;
 use crate::sockets::Sockets;
 use crate::state::{Departure, LossWarning, Shared};
@@ -241,7 +241,9 @@ impl<S> Builder<S> {
         let Place { binding, bound, is_fixed, discovery, follows_address, selector, .. } = place;
         node.watch_exits();
         node.report_loss();
-        node.join(Instant::ZERO, &discovery.addrs);
+        let own = node.local().addr();
+        let seeds = discovery.addrs.iter().map(|seed| if is_alias(&bound, seed) { &own } else { seed });
+        node.join(Instant::ZERO, &seeds.cloned().collect::<Vec<_>>());
         // Joins may be waiting at the listener, and are answered before the lookups start.
         if !discovery.names.is_empty() && bound.as_ip().is_some() {
             node.describe_seeds(Instant::ZERO, SeedList::Pending);
@@ -264,7 +266,7 @@ impl<S> Builder<S> {
                 // Watches stay open, and the node limits the time of all other streams.
                 let limits = Limits { stream_time: Duration::MAX, ..Limits::default() };
                 let options = Options { limits, farewell: Some(Node::leave) };
-                launch.start(node, options, Departure::of_member(Duration::ZERO, |_, _| {}), run, carry)
+                launch.start(node, options, Departure::of_member(Duration::ZERO), run, carry)
             }
             #[cfg(feature = "talk")]
             Kind::Talk(run, carry, start) => start(launch, node, self.messages, run, carry),
@@ -488,13 +490,7 @@ impl Launch {
         let talk = Talk::new(node, config)?;
         let mut options = crate::talk::options();
         options.limits = options.limits.with_room_for(config.max_links);
-        self.start(
-            talk,
-            options,
-            Departure::of_member(config.leave_time, Talk::leave_without_serving),
-            run,
-            carry,
-        )
+        self.start(talk, options, crate::talk::departure(config.leave_time), run, carry)
     }
 
     fn start<S, M>(

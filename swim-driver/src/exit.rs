@@ -1,15 +1,16 @@
 //! The exit hook of the process, which makes each running member leave, however its handles are held.
 
+use std::convert::Infallible;
 use std::process;
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, Once, PoisonError, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, Once, PoisonError, Weak, mpsc};
 use std::thread;
 use std::time::Duration;
 
 use swim_core::{Addr, Machine, Name};
 use tracing::warn;
 
-use crate::departure::Cause;
+use crate::departure::{Cause, Exiting};
 use crate::lock::ThreadId;
 use crate::process::Process;
 use crate::state::{Departure, Phase, Shared};
@@ -17,6 +18,9 @@ use crate::system;
 
 /// Interval for checking whether a driver has closed its sockets, which it does in its next turn.
 const CLOSE_INTERVAL: Duration = Duration::from_millis(1);
+
+/// Time for the state file of a member whose leave has used all its time.
+const SAVE_TIME: Duration = Duration::from_secs(1);
 
 static MEMBERS: Mutex<Vec<Entry>> = Mutex::new(Vec::new());
 /// Id of the process that has last added a member. A forked process without its own must not take the lock, which a thread of
@@ -95,11 +99,11 @@ pub(crate) fn wait_for_predecessors(cluster: &str, name: &Name, has_address: imp
 }
 
 extern "C" fn on_exit() {
-    let thread = ThreadId::current();
+    let exiting = Exiting::current();
     let mut members = select(|_| true);
     // The program has called `exit` within `Handle::with`, so the machine may be inconsistent.
-    members.retain(|member| !member.is_locked_by(thread));
-    leave_all(members, Cause::Exit(thread));
+    members.retain(|member| !member.is_locked_by(exiting.thread));
+    leave_all(members, Cause::Exit(exiting));
 }
 
 fn select(matches: impl Fn(&Entry) -> bool) -> Vec<Arc<dyn Running>> {
@@ -114,18 +118,18 @@ fn select(matches: impl Fn(&Entry) -> bool) -> Vec<Arc<dyn Running>> {
 /// for its limit. Loggers can use the variables of these threads, while those of an exiting thread are gone.
 fn leave_all(members: Vec<Arc<dyn Running>>, cause: Cause) {
     let Some(limit) = members.iter().map(|member| member.limit()).max() else { return };
-    let leaving = Arc::new((Mutex::new(0_usize), Condvar::new()));
-    let mut count = lock(&leaving.0);
+    // Nothing is sent. The channel closes when all threads have ended, even by a panic.
+    let (leaving, ended) = mpsc::channel::<Infallible>();
     for member in members {
-        let leaving = Arc::clone(&leaving);
+        let leaving = leaving.clone();
         let run = move || {
+            let _leaving = leaving;
             member.leave(cause);
-            *lock(&leaving.0) -= 1;
-            leaving.1.notify_one();
         };
-        *count += usize::from(thread::Builder::new().name("swim-leave".into()).spawn(run).is_ok());
+        let _detached = thread::Builder::new().name("swim-leave".into()).spawn(run);
     }
-    drop(leaving.1.wait_timeout_while(count, limit, |count| *count > 0));
+    drop(leaving);
+    let _has_ended = ended.recv_timeout(limit.saturating_add(SAVE_TIME));
 }
 
 /// Ignores poisoning: no code of users runs under these locks.

@@ -80,6 +80,22 @@ impl ThreadId {
     }
 }
 
+/// The thread that has last used a value.
+#[cfg(feature = "talk")]
+#[derive(Default)]
+pub(crate) struct LastThread(AtomicUsize);
+
+#[cfg(feature = "talk")]
+impl LastThread {
+    pub(crate) fn record(&self) {
+        self.0.store(ThreadId::current().0, Ordering::Relaxed);
+    }
+
+    pub(crate) fn get(&self) -> ThreadId {
+        ThreadId(self.0.load(Ordering::Relaxed))
+    }
+}
+
 impl<T: Locked> Lock<T> {
     pub(crate) fn new(state: T) -> Self {
         Self { next: Mutex::new(()), state: Mutex::new(state), holder: AtomicUsize::new(0) }

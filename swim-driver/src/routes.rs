@@ -194,12 +194,22 @@ fn stable_address(ip: Ipv6Addr) -> Option<Ipv6Addr> {
     listed.iter().find(is_stable).map(|(own, _)| *own)
 }
 
-/// Returns the IPv6 addresses with their flags. Only Linux has this file, and only Linux reports them without `unsafe`.
+/// Returns the IPv6 addresses with their flags.
 fn ipv6_flags() -> Vec<(Ipv6Addr, u128)> {
+    ipv6_column(4)
+}
+
+/// Returns the index of the interface that has an IPv6 address.
+pub(crate) fn interface_index(ip: IpAddr) -> Option<u32> {
+    ipv6_column(1).into_iter().find(|(own, _)| *own == ip)?.1.try_into().ok()
+}
+
+/// Returns the IPv6 addresses with one of their numbers. Only Linux has this file, and only Linux reports them without `unsafe`.
+fn ipv6_column(column: usize) -> Vec<(Ipv6Addr, u128)> {
     let text = fs::read_to_string("/proc/thread-self/net/if_inet6").unwrap_or_default();
     let listed = text.lines().filter_map(|line| {
         let mut fields = line.split_whitespace().map(|field| u128::from_str_radix(field, 16).ok());
-        Some((fields.next()??.into(), fields.nth(3)??))
+        Some((fields.next()??.into(), fields.nth(column - 1)??))
     });
     listed.collect()
 }
@@ -231,15 +241,20 @@ pub fn is_own<M: Membership>(handle: &Handle<M>, addr: &Addr) -> bool {
     handle.shared().is_own(addr)
 }
 
+/// Returns whether an address is another one of the member that is bound to `bound`.
+pub(crate) fn is_alias(bound: &Addr, addr: &Addr) -> bool {
+    bound.as_ip().zip(addr.as_ip()).is_some_and(|(bound, addr)| {
+        // Other hosts resolve the same name to the address of this member.
+        let is_host_name = addr.ip() == DEBIAN_HOST && !bound.ip().is_loopback();
+        addr.port() == bound.port() && (is_host_name || bound.ip().is_unspecified() && is_local(addr.ip()))
+    })
+}
+
 impl<M: Membership> Shared<M> {
     pub(crate) fn is_own(&self, addr: &Addr) -> bool {
-        let is_alias = self.local_addr.as_ip().zip(addr.as_ip()).is_some_and(|(bound, addr)| {
-            // Other hosts resolve the same name to the address of this member.
-            let is_host_name = addr.ip() == DEBIAN_HOST && !bound.ip().is_loopback();
-            addr.port() == bound.port()
-                && (is_host_name || bound.ip().is_unspecified() && is_local(addr.ip()))
-        });
-        is_alias || *addr == self.local_addr || *addr == self.lock().machine.node().local().addr()
+        is_alias(&self.local_addr, addr)
+            || *addr == self.local_addr
+            || *addr == self.lock().machine.node().local().addr()
     }
 
     /// Advertises another address if the member chooses its own, and the evidence demands it. `seeds` replace the known

@@ -13,6 +13,7 @@ use quinn_udp::{Transmit, UdpSocketState};
 use socket2::Socket;
 use swim_core::Instant;
 
+use crate::routes::interface_index;
 use crate::selector::device_of;
 
 /// Time for which the routes are assumed to stay the same.
@@ -47,10 +48,7 @@ impl Source {
 
     /// Returns the scope id for link-local peers: the index of the interface with the advertised address, or 0.
     pub(crate) fn scope(&mut self) -> u32 {
-        *self.scope.get_or_insert_with(|| {
-            let all = if_addrs::get_if_addrs().unwrap_or_default();
-            all.iter().find(|it| Some(it.ip()) == self.advertised).and_then(|it| it.index).unwrap_or(0)
-        })
+        *self.scope.get_or_insert_with(|| self.advertised.and_then(interface_index).unwrap_or(0))
     }
 
     /// Returns the source for a destination, if the system would choose a wrong one for a socket without an address.

@@ -1,6 +1,6 @@
 //! The state that the driver, the handles and the events of a machine share, behind one lock.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
 use std::ops::{Deref, DerefMut};
 use std::panic::{RefUnwindSafe, UnwindSafe};
@@ -94,9 +94,13 @@ pub(crate) struct State<M: Machine> {
     pub(crate) end_warning: Option<fn(&M) -> Option<String>>,
     /// Set once the machine leaves because its process exits, or its driver is gone.
     pub(crate) is_departing: bool,
+    /// The thread of the driver's last turn.
+    pub(crate) driver_thread: Option<ThreadId>,
+    /// Numbers of the requests that the program has dropped, and that are not refused yet.
+    pub(crate) dropped_requests: BTreeSet<u64>,
     /// The claims that the program holds or waits for, each with the thread that has last used it.
     #[cfg(feature = "talk")]
-    pub(crate) claims: BTreeMap<u64, (swim_talk::ClaimId, ThreadId)>,
+    pub(crate) claims: BTreeMap<u64, (swim_talk::ClaimId, Arc<crate::lock::LastThread>)>,
     /// Releases those of a thread. Set once locks are enabled.
     pub(crate) release_leases: Option<fn(&mut Self, Instant, ThreadId)>,
     /// Time of a turn that a task needs, although the machine has no deadline then.
@@ -171,6 +175,10 @@ pub(crate) struct Departure<M> {
     pub(crate) leave: fn(&mut M, Instant),
     /// Shortens the leave.
     pub(crate) leave_within: fn(&mut M, Instant, Duration),
+    /// Returns the numbers of the requests whose handlers have begun.
+    pub(crate) running: fn(&M) -> Vec<u64>,
+    /// Returns whether the leave waits for messages or writes.
+    pub(crate) is_delivering: fn(&M) -> bool,
     /// Ends the wait for requests.
     pub(crate) stop_serving: fn(&mut M, Instant),
     /// Returns whether the leave only waits for confirmations.
@@ -228,6 +236,8 @@ impl<M: Machine> Shared<M> {
             name: None,
             end_warning: None,
             is_departing: false,
+            driver_thread: None,
+            dropped_requests: BTreeSet::new(),
             #[cfg(feature = "talk")]
             claims: BTreeMap::new(),
             release_leases: None,
@@ -438,6 +448,11 @@ impl<M: Machine> State<M> {
         if !known.will_wake(waker) {
             self.deferred.drop_wakers([mem::replace(known, waker.clone())]);
         }
+    }
+
+    /// Returns whether a task [waits](Self::wait_until_ready) for `number`.
+    pub(crate) fn is_awaited(&self, number: u64) -> bool {
+        self.ready_waiters.contains_key(&number)
     }
 
     /// Wakes the task that [waits](Self::wait_until_ready) for `number`, although the machine has not returned it.

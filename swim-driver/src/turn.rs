@@ -132,6 +132,7 @@ impl<M: Machine> Driving<M> {
         *sleeps_until = Instant::ZERO;
         deferred.store_waker(driver, waker);
         let blocked = mem::take(&mut io.streams.blocked);
+        state.driver_thread = Some(crate::lock::ThreadId::current());
         Some(Turn { state, now: self.clock.now(), blocked })
     }
 

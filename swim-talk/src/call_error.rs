@@ -31,6 +31,9 @@ pub struct CallError {
     /// Set if it is the error of one member, and its call still waits for others.
     #[serde(skip)]
     is_partial: bool,
+    /// Set if the request that it answers could not be decoded, so that no handler has run.
+    #[serde(skip)]
+    is_unhandled: bool,
 }
 
 /// The kind of a [`CallError`].
@@ -85,6 +88,17 @@ impl CallError {
     /// Creates the error that replaces a response which cannot be sent.
     pub(crate) fn unsent(error: &SendError) -> Self {
         Self::refused("the response cannot be sent").with("reason", &error.to_string())
+    }
+
+    /// Creates the response to a request that cannot be decoded.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn unhandled(error: CodecError) -> Self {
+        Self { is_unhandled: true, ..error.into() }
+    }
+
+    pub(crate) fn is_unhandled(&self) -> bool {
+        self.is_unhandled
     }
 
     /// Adds context, such as the name of a file. Pairs beyond the 16th, or beyond 1 KiB of text in all, are ignored.
@@ -224,6 +238,7 @@ impl From<CallErrorKind> for CallError {
             topic: None,
             is_result: false,
             is_partial: false,
+            is_unhandled: false,
         }
     }
 }

@@ -1,5 +1,7 @@
 //! What only the other crates of swim need. It can change in any release.
 
+use alloc::vec::Vec;
+
 use bytes::Bytes;
 use swim_core::internal::share_methods;
 use swim_core::{Instant, MemberId, RegisterError, StreamId};
@@ -8,7 +10,7 @@ use crate::codec_error::CodecError;
 use crate::dest::{Dest, OwnedDest, SendError};
 use crate::inbox::SubscribeOptions;
 pub use crate::message::Deliveries;
-use crate::message::{InboxId, Stamp};
+use crate::message::{InboxId, RequestId, Stamp};
 use crate::store::StoreError;
 use crate::talk::Talk;
 pub use crate::topic::NAME_MAX;
@@ -29,6 +31,7 @@ share_methods! {
         fn report_unreadable(self: &mut Self, inbox: InboxId, from: MemberId, why: &CodecError);
         fn carries_messages(self: &Self, stream: StreamId) -> bool;
         fn has_backlog(self: &mut Self, inbox: InboxId) -> bool;
+        fn running_requests(self: &Self) -> Vec<RequestId>;
     }
 }
 

@@ -19,6 +19,7 @@ pub(crate) enum LossCause {
     TooLong,
     Expired,
     NoInbox,
+    Unreadable,
 }
 
 impl LossCause {
@@ -44,6 +45,7 @@ impl fmt::Display for LossCause {
             Self::Overrun => "the inbox was full, and the sender could not be made to wait",
             Self::TooLong => "they were longer than the receiver's `max_message`",
             Self::NoInbox => "the receiver has neither served the topic nor subscribed to it",
+            Self::Unreadable => "the receiver's handler expects another type",
             Self::Expired => {
                 "they were broadcasts that no member had kept until the receiver could fetch them"
             }

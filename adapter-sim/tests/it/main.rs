@@ -39,3 +39,7 @@ fn for_each_seed(test: impl Fn(Cluster)) {
         test(Cluster::new(seed));
     }
 }
+
+fn set_seeds(cluster: &mut Cluster, names: &[&str]) {
+    cluster.seeds = Some(names.iter().map(|&name| name.into()).collect());
+}

@@ -7,21 +7,17 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use adapter_sim::error::SendError;
-use adapter_sim::talk::{Dest, StoreConfig, StoreWrite, Topic};
+use adapter_sim::talk::{CallErrorKind, Dest, StoreConfig, StoreWrite, Topic};
 use adapter_sim::{Cluster, Link, NodeId};
 use swim_core::Fact;
 
-use crate::{for_each_seed, kept, secs};
+use crate::{for_each_seed, kept, secs, set_seeds};
 
 const JOB: Topic<u32, ()> = Topic::new("job");
 const MS: Duration = Duration::from_millis(1);
 
 /// The jobs that have finished.
 type Jobs = Mutex<Vec<u32>>;
-
-fn set_seeds(cluster: &mut Cluster, names: &[&str]) {
-    cluster.seeds = Some(names.iter().map(|&name| name.into()).collect());
-}
 
 fn idle(cluster: &mut Cluster, name: &str) -> NodeId {
     cluster.spawn(name, |_| pending())
@@ -306,6 +302,64 @@ fn a_job_for_a_member_that_does_not_serve_its_topic_fails_the_flush() {
         });
         cluster.run_for(secs(15));
         assert_eq!(result.get(), Some(false));
+    });
+}
+
+#[test]
+fn a_job_of_another_type_fails_a_flush_and_one_whose_handler_fails_does_not() {
+    const TEXT: Topic<String, ()> = Topic::new("job");
+    for is_readable in [false, true] {
+        for_each_seed(|mut cluster| {
+            let result = kept::<Cell<_>>();
+            cluster.spawn("worker", |cluster| async move {
+                cluster.serve(&JOB, 1, async |_, _| Err(CallErrorKind::CodecError.into()))?;
+                pending().await
+            });
+            cluster.spawn("sender", move |cluster| async move {
+                cluster.sleep(secs(5)).await;
+                let to = Dest::named("worker");
+                if is_readable {
+                    cluster.tell(to, &JOB, &1)
+                } else {
+                    cluster.tell(to, &TEXT, &"one".into())
+                }?;
+                cluster.sleep(secs(1)).await;
+                result.set(Some(cluster.flush(secs(5)).await.is_ok()));
+                pending().await
+            });
+            cluster.run_for(secs(15));
+            assert_eq!(result.get(), Some(is_readable));
+        });
+    }
+}
+
+#[test]
+fn the_last_tag_precedes_the_leave_at_a_member_that_cannot_reach_its_owner() {
+    for_each_seed(|mut cluster| {
+        let seen = kept::<RefCell<Vec<&str>>>();
+        let monitor = cluster.spawn_with_events("monitor", move |_cluster, mut events| async move {
+            while let Some(event) = events.next().await {
+                match event.fact {
+                    Fact::Updated { key, .. } if &*key == "result" => seen.borrow_mut().push("result"),
+                    Fact::Left { .. } => seen.borrow_mut().push("left"),
+                    _ => {}
+                }
+            }
+            Ok(())
+        });
+        for name in ["a", "b", "c"] {
+            idle(&mut cluster, name);
+        }
+        let job = cluster.spawn("job", |cluster| async move {
+            cluster.sleep(secs(10)).await;
+            cluster.set("result", "done")?;
+            assert!(cluster.leave().await);
+            Ok(())
+        });
+        cluster.run_for(secs(10) - MS);
+        cluster.network.partition_oneway(&[job], &[monitor]);
+        cluster.run_for(secs(10));
+        assert_eq!(*seen.borrow(), ["result", "left"]);
     });
 }
 

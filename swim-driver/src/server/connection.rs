@@ -16,6 +16,7 @@ use swim_core::Addr;
 
 use super::Options;
 use super::datagram::{self, Datagram, Decode, Encode, Received, Receiver, RecvError, SendError};
+use crate::budget::Budget;
 use crate::reactor::{Reactor, Watched};
 use crate::sockets;
 use crate::system::{self, SocketFile};
@@ -152,6 +153,7 @@ impl fmt::Debug for Connection {
 pub struct Client<R: Reactor> {
     ready: R::Watched,
     connection: Connection,
+    budget: Budget,
 }
 
 impl<R: Reactor> Client<R> {
@@ -164,7 +166,9 @@ impl<R: Reactor> Client<R> {
     /// Like [`connect`](Self::connect), with an own address. Uses only the options for the file and for receiving.
     pub fn connect_with(server: impl Into<Addr>, local: Option<&Addr>, options: Options) -> io::Result<Self> {
         let connection = Connection::open(local, &server.into(), options)?;
-        Ok(Self { ready: R::Watched::new(Arc::clone(connection.socket()))?, connection })
+        let budget = Budget::default();
+        budget.set(R::poll_budget, R::spend_budget);
+        Ok(Self { ready: R::Watched::new(Arc::clone(connection.socket()))?, connection, budget })
     }
 
     /// Sends immediately, or fails. Reconnects if the server was restarted.
@@ -174,6 +178,7 @@ impl<R: Reactor> Client<R> {
 
     /// Receives the next message of the server. Cancel safe.
     pub async fn recv<T: Decode>(&mut self) -> Result<T, RecvError> {
+        self.budget.proceed().await;
         let next = self.ready.next(|| self.connection.try_recv().transpose()).await;
         T::decode(next.map_err(|_| RecvError::Closed)??).map_err(RecvError::Parse)
     }

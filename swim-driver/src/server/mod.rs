@@ -29,9 +29,10 @@
 //!
 //! Sending never waits: [`SendError::Full`] means that a receiver is too slow.
 //!
-//! On Linux, unread responses over Unix sockets count against the server's send buffer. Once a quarter of it is in use, each
-//! client gets at most another eighth until it has read all. Clients that stop reading can still cause `Full` for the others if
-//! there are about six of them, or if `sock_diag(7)` does not show their sockets, as in another network namespace.
+//! On Linux, unread responses over Unix sockets count against the server's send buffer. Once a quarter of it is in use, a
+//! client gets at most another eighth until it has read all, and less the more clients are behind. A client that has read all always gets
+//! its next response, unless one response for each of the others fills the buffer, or `sock_diag(7)` does not show theirs: it omits
+//! empty ones, and sockets in other network namespaces.
 //!
 //! Clients whose Unix sockets were closed make room for others. Over UDP, a server cannot detect that, and source
 //! addresses can be forged. A handler should therefore use [`recv_within`](Peer::recv_within) and return after a

@@ -2,7 +2,8 @@
 //!
 //! Linux charges a response to the server's buffer until the client reads it. It does not limit the queue of a client that is
 //! connected to the server, and no other socket may send to such a client. So a client that reads nothing would fill the
-//! buffer for all. While more than a quarter of it is in use, a client gets at most another eighth until it has read all.
+//! buffer for all. While more than a quarter of it is in use, the clients with unread responses share another
+//! eighth. Each of them still gets one response, and more once it has read all.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +17,7 @@ use crate::system;
 const SIZE: usize = 1 << 20;
 /// Approximate number of bytes that Linux charges for a datagram in addition to its body.
 const OVERHEAD: usize = 768;
-/// Part of the buffer that a client gets.
+/// Part of the buffer that a client gets at most.
 const SHARES: usize = 8;
 /// Number of reviews while one share is sent. A client that reads is likely to have an empty queue at one of them.
 const REVIEWS_PER_SHARE: usize = 4;
@@ -24,8 +25,10 @@ const REVIEWS_PER_SHARE: usize = 4;
 pub(super) struct SendBuffer {
     /// Bytes sent to each client since it last had nothing to read, or the buffer had room.
     unread: BTreeMap<Addr, usize>,
-    /// Bytes that a client may have there.
+    /// Bytes that a client may have there if it is the only one.
     share: usize,
+    /// Number of clients that had something to read at the last review.
+    behind: usize,
     sent_since_review: usize,
 }
 
@@ -33,7 +36,7 @@ impl SendBuffer {
     pub(super) fn new(socket: &Socket) -> Self {
         // If the system refuses, the default size is shared.
         let _ = socket.set_send_buffer_size(SIZE);
-        Self { unread: BTreeMap::new(), share: share_of(socket), sent_since_review: 0 }
+        Self { unread: BTreeMap::new(), share: share_of(socket), behind: 0, sent_since_review: 0 }
     }
 
     /// Counts a datagram of this length, unless its client has used up its share. Returns whether it may be sent.
@@ -50,7 +53,7 @@ impl SendBuffer {
     }
 
     fn has_room(&self, client: &Addr) -> bool {
-        self.unread.get(client).is_none_or(|unread| *unread < self.share)
+        self.unread.get(client).is_none_or(|unread| *unread < self.share / self.behind.max(1))
     }
 
     fn review(&mut self, socket: &Socket) {
@@ -67,6 +70,7 @@ impl SendBuffer {
             let behind = system::sockets_with_unread_datagrams().unwrap_or_default();
             self.unread.retain(|client, _| behind.contains(client));
         }
+        self.behind = self.unread.len();
     }
 }
 

@@ -16,7 +16,7 @@ use super::Tasks;
 use super::voter_file::VoterFile;
 use crate::clock::Time;
 use crate::handle::Handle;
-use crate::lock::ThreadId;
+use crate::lock::{LastThread, ThreadId};
 use crate::state::{Shared, State};
 use crate::state_file::with_suffix;
 
@@ -205,8 +205,14 @@ impl Locks {
             let id = shared
                 .while_running(|talk, now| talk.claim_lock(now, name, deadline.map(|at| at.since(now))));
             let id = id.unwrap_or(Err(LockError::Leaving))?;
-            shared.lock().claims.insert(id.number(), (id, ThreadId::current()));
-            let claim = Arc::new(Claim { shared: Arc::clone(shared), id, tasks: Arc::default() });
+            let claim = Arc::new(Claim {
+                shared: Arc::clone(shared),
+                id,
+                tasks: Arc::default(),
+                user: Arc::default(),
+            });
+            claim.user.record();
+            shared.lock().claims.insert(id.number(), (id, Arc::clone(&claim.user)));
             // Releases the claim if this future is dropped.
             let mut lease = Lease { claim, name: name.into(), token: 0, _cluster: self.cluster.clone() };
             match lease.claim.wait_while(|state| *state == ClaimState::Waiting).await {
@@ -226,7 +232,7 @@ impl Locks {
 /// A held lock. The member renews it in the background, and dropping this releases it.
 ///
 /// Drop it only after all work under it has ended, and before the member leaves. A thread that exits the process releases
-/// the leases that it was the last to acquire or check.
+/// the leases that it was the last to use.
 #[must_use = "dropping a lease releases its lock"]
 pub struct Lease {
     claim: Arc<Claim>,
@@ -247,6 +253,7 @@ impl Lease {
     /// resource before the first read, and send it with each write.
     #[must_use]
     pub fn token(&self) -> u64 {
+        self.claim.user.record();
         self.token
     }
 
@@ -307,7 +314,7 @@ impl Lease {
 
 impl Drop for Lease {
     fn drop(&mut self) {
-        let Claim { shared, id, tasks } = &*self.claim;
+        let Claim { shared, id, tasks, .. } = &*self.claim;
         if !shared.process.is_forked() {
             shared.lock().claims.remove(&id.number());
             shared.while_lent(|talk, now| talk.release_claim(now, *id));
@@ -320,7 +327,7 @@ impl Drop for Lease {
 /// Releases the leases of a thread that exits the process, and so will neither drop them nor work under them. Other threads
 /// run on during the leave, and have to drop theirs.
 fn release_leases(state: &mut State<Talk>, now: Instant, exiting: ThreadId) {
-    for (_, (claim, _)) in state.claims.extract_if(.., |_, (_, thread)| *thread == exiting) {
+    for (_, (claim, _)) in state.claims.extract_if(.., |_, (_, thread)| thread.get() == exiting) {
         state.machine.release_claim(now, claim);
     }
 }
@@ -329,6 +336,7 @@ struct Claim {
     shared: Arc<Shared<Talk>>,
     id: ClaimId,
     tasks: Arc<Tasks>,
+    user: Arc<LastThread>,
 }
 
 impl Claim {
@@ -339,9 +347,7 @@ impl Claim {
         let Some(mut state) = self.shared.lock_unless_forked().filter(|state| !state.has_ended()) else {
             return ended;
         };
-        if let Some((_, thread)) = state.claims.get_mut(&self.id.number()) {
-            *thread = ThreadId::current();
-        }
+        self.user.record();
         let now = self.shared.clock.now();
         let claim = state.machine.claim_state(now, self.id);
         // The driver has a deadline for whatever this call may have caused.

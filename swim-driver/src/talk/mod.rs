@@ -32,7 +32,7 @@ use crate::Error;
 use crate::handle::{Handle, WeakHandle, unexpected_end};
 use crate::limits::{Limits, Options};
 use crate::lock::{Subject, Waiters};
-use crate::state::{Phase, Shared, State};
+use crate::state::{Departure, Phase, Shared, State};
 use crate::tasks::Elapsed;
 
 impl Limits {
@@ -52,6 +52,15 @@ impl Limits {
 #[must_use]
 pub fn options() -> Options<Talk> {
     Options { limits: Limits::for_links(), farewell: Some(Talk::leave) }
+}
+
+/// Returns how a member leaves whose handlers get `leave_time`.
+pub(crate) fn departure(leave_time: Duration) -> Departure<Talk> {
+    Departure {
+        running: |talk| talk.running_requests().into_iter().map(swim_talk::RequestId::number).collect(),
+        stop_serving: Talk::leave_without_serving,
+        ..Departure::of_member(leave_time)
+    }
 }
 
 /// # Publish and subscribe

@@ -207,7 +207,9 @@ impl<Q, A, F: Format<Q> + Format<A>> Requests<Q, A, F> {
                     };
                     return Poll::Ready(Some(Incoming { value, pending }));
                 }
-                Some((Err(error), request)) => shared.answer(request.id(), RawResponse::Error(error.into())),
+                Some((Err(error), request)) => {
+                    shared.answer(request.id(), RawResponse::Error(CallError::unhandled(error)))
+                }
                 None => {}
             }
         }
@@ -288,7 +290,7 @@ impl<Q, A, F: Format<A>> Incoming<Q, A, F> {
     /// Calls a handler on this thread, and sends its result.
     pub fn handle(self, handler: impl FnOnce(Q, Request) -> Result<A, CallError>) {
         let Self { value, mut pending, .. } = self;
-        let answer = handler(value, pending.request.request());
+        let answer = pending.as_handler(|| handler(value, pending.request.request()));
         pending.answer(answer.map_err(CallError::into_handler_error));
     }
 
@@ -300,7 +302,8 @@ impl<Q, A, F: Format<A>> Incoming<Q, A, F> {
     /// Runs a handler, and sends its result. Its future is dropped when the caller no longer waits.
     pub async fn run<H: Future<Output = Result<A, CallError>>>(self, handler: impl FnOnce(Q, Request) -> H) {
         let Self { value, mut pending, .. } = self;
-        if let Some(answer) = pending.until_cancelled(handler(value, pending.request.request())).await {
+        let handler = pending.as_handler(|| handler(value, pending.request.request()));
+        if let Some(answer) = pending.until_cancelled(handler).await {
             pending.answer(answer.map_err(CallError::into_handler_error));
         }
     }
@@ -312,7 +315,8 @@ impl<Q, A, F: Format<A>> Incoming<Q, A, F> {
     ) {
         let answers = self.answers();
         let Self { value, mut pending, .. } = self;
-        if let Some(result) = pending.until_cancelled(handler(value, answers)).await {
+        let handler = pending.as_handler(|| handler(value, answers));
+        if let Some(result) = pending.until_cancelled(handler).await {
             pending
                 .end(result.map_or_else(
                     |fault| RawResponse::Error(fault.into_handler_error()),
@@ -350,10 +354,15 @@ impl<A, F> PendingRequest<A, F> {
         self.tasks.get_or_init(Arc::default)
     }
 
+    /// Runs code of a handler. If that exits the process, the leave does not wait for this request.
+    fn as_handler<T>(&self, run: impl FnOnce() -> T) -> T {
+        self.shared.run_handler(self.request.id().number(), run)
+    }
+
     /// Runs a handler to its end. Returns `None` if the caller no longer waits.
     async fn until_cancelled<T>(&self, handler: impl Future<Output = T>) -> Option<T> {
         let mut handler = pin!(handler);
-        poll_fn(|cx| match handler.as_mut().poll(cx) {
+        poll_fn(|cx| match self.as_handler(|| handler.as_mut().poll(cx)) {
             Poll::Ready(answer) => Poll::Ready(Some(answer)),
             Poll::Pending => self.poll_cancelled(cx).map(|()| None),
         })
@@ -429,6 +438,7 @@ impl Shared<Talk> {
             self.while_lent(refuse);
             return;
         };
+        self.lock().dropped_requests.insert(request.number());
         let shared = Arc::downgrade(self);
         runtime.spawn(Box::pin(async move {
             let Some(delay) = shared.upgrade().map(|shared| shared.runtime().sleep(REFUSAL_DELAY)) else {
@@ -436,6 +446,7 @@ impl Shared<Talk> {
             };
             delay.await;
             if let Some(shared) = shared.upgrade().filter(|shared| !shared.lock().is_departing) {
+                shared.lock().dropped_requests.remove(&request.number());
                 shared.while_lent(refuse);
             }
         }));

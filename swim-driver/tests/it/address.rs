@@ -341,3 +341,16 @@ fn a_guess_moves_to_the_family_of_the_join_only_after_probes_have_failed() {
         assert_eq!(choice.update(&table, &evidence).map(|addr| addr.ip()), expected.map(ip), "{seed}");
     }
 }
+
+#[test]
+fn a_guess_keeps_its_family_once_another_host_has_acked_in_it() {
+    let table = Table::new(&[ADDRESSES[0], "fd00::3"], &[("", ADDRESSES[0]), ("", "fd00::3")]);
+    let evidence = Evidence {
+        has_failed_probes: true,
+        joined_through: Some(ip("fd00::1")),
+        last_ack: Some((ip("10.9.8.1"), Instant::ZERO)),
+        ..World::new(0).evidence
+    };
+    let mut choice = OwnAddress::new((ip("::"), PORT).into(), ip(ADDRESSES[0]), Vec::new());
+    assert_eq!(choice.update(&table, &evidence), None);
+}

@@ -5,7 +5,6 @@
 
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, VecDeque};
-use alloc::string::ToString as _;
 use alloc::vec::Vec;
 use core::ops::Bound;
 use core::time::Duration;
@@ -20,6 +19,7 @@ use crate::deadline::earliest;
 use crate::dest::SendError;
 use crate::header::{Ask, Header, LateBinding};
 use crate::links::{Lane, lane_for};
+use crate::loss_cause::LossCause;
 use crate::message::{Delivery, InboxId, Loss, Message, RequestId};
 use crate::parts::{SentParts, part_size};
 use crate::payload::{Cargo, Payload, Received};
@@ -81,7 +81,7 @@ impl Responder {
         let Delivery::Message(message) = &mut delivery else { return Some(delivery) };
         let Err(error) = cx.check_schema(inbox.0, message) else { return Some(delivery) };
         if let Some(request) = message.request {
-            let error = CallError::new(CallErrorKind::CodecError, &error.to_string());
+            let error = CallError::unhandled(error.clone());
             let _answered = self.answer(cx, request.id, RawResponse::Error(error));
         } else {
             cx.discard(Discard::Unreadable(inbox.0), message.from, 1, &error);
@@ -157,6 +157,9 @@ impl Responder {
         {
             if error.kind() == CallErrorKind::CodecError {
                 cx.discard(Discard::Unreadable(inbox), from, 1, &error.message());
+                if call.is_none() && error.is_unhandled() {
+                    cx.report_dropped(from, 1, LossCause::Unreadable);
+                }
             } else if call.is_none() {
                 cx.discard(Discard::JobFailed(inbox), from, 1, error);
             }
@@ -346,11 +349,11 @@ impl Responder {
         self.requests.ids().next().map(RequestId)
     }
 
-    /// Returns the number of the program's handlers that run, and are not cancelled.
-    pub(crate) fn count_running(&self, cx: &Context) -> usize {
+    /// Returns the requests whose handlers run in the program, and are not cancelled.
+    pub(crate) fn running(&self, cx: &Context) -> impl Iterator<Item = RequestId> {
         let is_running =
-            |it: &&OpenRequest| it.is_active && !it.has_response && Some(it.inbox) != cx.served_while_leaving;
-        self.requests.ids().filter_map(|id| self.requests.get(id)).filter(is_running).count()
+            |it: &OpenRequest| it.is_active && !it.has_response && Some(it.inbox) != cx.served_while_leaving;
+        self.requests.ids().filter(move |&id| self.requests.get(id).is_some_and(is_running)).map(RequestId)
     }
 
     /// Returns the number of requests that wait for a handler.

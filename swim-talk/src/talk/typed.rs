@@ -159,7 +159,8 @@ impl Talk {
             match service.decode(self.next_delivery(now, service.id)?) {
                 Some((Ok(value), request)) => return Some((value, request)),
                 Some((Err(error), request)) => {
-                    let _sent = self.answer(now, request.id(), RawResponse::Error(error.into()));
+                    let _sent =
+                        self.answer(now, request.id(), RawResponse::Error(CallError::unhandled(error)));
                 }
                 None => {}
             }
@@ -169,6 +170,11 @@ impl Talk {
     /// Returns whether requests or one-way messages wait for a handler of this inbox. For drivers that close a replaced service.
     pub(crate) fn has_backlog(&mut self, inbox: InboxId) -> bool {
         self.responder.has_backlog(&mut self.cx, inbox)
+    }
+
+    /// Returns the requests that the program has taken, and has not answered.
+    pub(crate) fn running_requests(&self) -> alloc::vec::Vec<crate::RequestId> {
+        self.responder.running(&self.cx).collect()
     }
 
     /// Ends a request with its whole response, or with the [error of its handler](CallError::into_handler_error). It has no

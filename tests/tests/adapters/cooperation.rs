@@ -93,6 +93,13 @@ pub(crate) fn trials() -> Vec<Trial> {
                     .run(None, |member, events| Box::pin(a_timeout_ends_a_busy_loop(kind, member, events)));
             }));
         }
+        #[cfg(unix)]
+        trials.push(tests::trial(
+            format!("cooperation::{name}::a_timeout_ends_a_busy_loop_over_datagrams"),
+            move || {
+                runtime.run(None, |member, _| Box::pin(a_timeout_ends_a_loop_of_a_client(runtime, member)));
+            },
+        ));
         let title = format!("cooperation::{name}::a_reader_with_a_backlog_is_not_suspected");
         trials.push(tests::full_trial(title, move || a_reader_with_a_backlog_is_not_suspected(runtime)));
     }
@@ -107,6 +114,30 @@ fn key() -> Key {
 #[allow(clippy::disallowed_methods, reason = "it stands for a computation, and spares the processor")]
 fn work() {
     thread::sleep(WORK);
+}
+
+#[cfg(unix)]
+async fn a_timeout_ends_a_loop_of_a_client(runtime: Runtime, member: Handle<Talk>) {
+    let server = std::net::UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).expect("a socket");
+    macro_rules! read_with {
+        ($adapter:ident) => {{
+            let mut client =
+                $adapter::server::Client::connect(server.local_addr().unwrap()).expect("a client");
+            let to = client.local_addr().and_then(|addr| addr.as_ip()).expect("an address");
+            let busy = async {
+                for _ in 0..LOOP_ITEMS {
+                    server.send_to(b"item", to).expect("room");
+                    work();
+                    client.recv::<Vec<u8>>().await.expect("an item");
+                }
+            };
+            member.timeout(LOOP_TIMEOUT, busy).await.expect_err("the loop yields");
+        }};
+    }
+    match runtime {
+        Runtime::Smol => read_with!(adapter_smol),
+        _ => read_with!(adapter_tokio),
+    }
 }
 
 async fn a_timeout_ends_a_busy_loop(kind: &str, member: Handle<Talk>, mut events: Events<Talk>) {

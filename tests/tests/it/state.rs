@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::PathBuf;
 
-use adapter_tokio::talk::{Talk, member};
+use adapter_tokio::talk::{LockConfig, Talk, member};
 use adapter_tokio::{Error, Handle, Key};
 use swim_core::{Record, Snapshot};
 
@@ -136,5 +136,16 @@ async fn internal_registers_and_those_of_the_builder_belong_to_one_run() {
         assert_eq!(keys, expected);
         alice.leave().await;
         fs::write(folder.0.join("state"), &complete).expect("a file");
+    }
+}
+
+#[tokio::test]
+async fn a_voter_keeps_its_record_beside_its_state_file_and_no_other_member_does() {
+    for (name, has_file) in [("voter", true), ("other", false)] {
+        let folder = Folder::new(name);
+        let cluster = folder.start(name).expect("it starts");
+        cluster.locks(LockConfig::new(["voter"])).expect("they open");
+        assert_eq!(folder.0.join("state.voter").exists(), has_file);
+        cluster.leave().await;
     }
 }

@@ -144,7 +144,7 @@ impl Talk {
                     self.publisher.give_up(&mut self.cx);
                     self.responder.report_unfinished(&mut self.cx);
                     if let Some(leaving) = &mut self.leaving {
-                        leaving.unfinished = self.responder.count_running(&self.cx);
+                        leaving.unfinished = self.responder.running(&self.cx).count();
                     }
                     self.cx.node.leave_within(self.cx.now, time);
                     // The first gossip round is due now, and the node may already have handled this timeout.
@@ -181,7 +181,7 @@ impl Talk {
         let messages = self.undelivered_with(None).map(|what| format!("left before all had arrived: {what}"));
         let jobs = (self.cx.inboxes.count_jobs() + self.jobs.len()) as u64 + self.jobs.dropped;
         let jobs = (jobs > 0).then(|| format!("left with messages that no handler has begun: {jobs}"));
-        let handlers = leaving.unfinished.max(self.responder.count_running(&self.cx));
+        let handlers = leaving.unfinished.max(self.responder.running(&self.cx).count());
         let handlers = (handlers > 0).then(|| {
             format!("left before its handlers had ended: {handlers}; allow more time with `leave_within`")
         });

@@ -37,7 +37,9 @@ use smol::stream::StreamExt;
 use smol::{Timer, channel};
 
 use super::member::{Binding, Member, PAUSE, Text, on};
-use super::process::{Cell, MEMBER, PEER, Pause, Peer, Process, config, patiently, start_peer};
+use super::process::{
+    Cell, MEMBER, PEER, Pause, Peer, Process, config, patiently, start_peer, start_peer_with,
+};
 use super::{Expected, Group};
 use crate::messages::eventually;
 use crate::timeout::TIMEOUT;
@@ -78,9 +80,8 @@ pub(super) fn lock_config() -> LockConfig {
 
 async fn program(Cell { subject: ending, case: load, binding, .. }: Cell) {
     tracing_subscriber::fmt().init();
-    // Only a handler that is endless or cannot run is cancelled, however busy the machine is.
-    let is_blocked = ending == "exit" && binding == Binding::TokioCurrentThread && load != "lock";
-    let leave_time = if load == "stream" || is_blocked { HANDLER_TIME } else { TIMEOUT };
+    // Only a handler that is endless is cancelled, however busy the machine is.
+    let leave_time = if load == "stream" { HANDLER_TIME } else { TIMEOUT };
     // Declared first, so that it is dropped after the handle.
     let store;
     let (member, _) = Member::start(binding, config(), leave_time);
@@ -230,7 +231,11 @@ async fn hold_lock(member: &Member, in_task: bool) -> Held {
 }
 
 fn observe(cell: Cell, is_promised: bool) {
-    let peer = start_peer();
+    let peer = match (cell.subject, cell.case) {
+        // Its handler runs until the member is declared dead.
+        ("sigterm", "stream") => start_peer_with(config().with(|config| config.suspicion_multiplier = 12)),
+        _ => start_peer(),
+    };
     let mut news = peer.subscribe(&[&NEWS], SubscribeOptions::new()).expect("an inbox");
     match cell.case {
         "messages" | "store" => {

@@ -57,7 +57,11 @@ pub(super) fn patiently() -> CallOptions {
 }
 
 pub(super) fn start_peer() -> Peer {
-    let peer = adapter_std::talk::member(CLUSTER, PEER, key()).config(config());
+    start_peer_with(config())
+}
+
+pub(super) fn start_peer_with(config: Config) -> Peer {
+    let peer = adapter_std::talk::member(CLUSTER, PEER, key()).config(config);
     peer.bind(tests::bind_addr(Ipv4Addr::LOCALHOST)).spawn().expect("it starts").0
 }
 

@@ -125,8 +125,10 @@ fn observe(cell: Cell, _is_promised: bool) {
     if matches!(cell.subject, "subscribe" | "requests") {
         eventually(|| !peer.with(|talk, now| talk.subscribers(now, ITEMS.id())).is_empty());
     }
+    // A publisher would wait for a subscriber that does not read yet.
+    let unread = if cell.subject == "subscribe" { QUEUE.into() } else { BURST };
     if cell.case == "reports-drops" {
-        (0..BURST).for_each(&mut produce);
+        (0..unread).for_each(&mut produce);
         peer.flush(TIMEOUT).expect("the items arrive");
     }
     peer.set(READ, "now").expect("room");
@@ -149,6 +151,7 @@ fn observe(cell: Cell, _is_promised: bool) {
 
             // These have backpressure, or yield the current state.
             _ => {
+                (unread..BURST).for_each(&mut produce);
                 let mut missing: Vec<String> = (0..BURST).map(item).collect();
                 while !missing.is_empty() {
                     let line = process.next_line();

@@ -9,6 +9,7 @@
 //! | `lease-in-worker` | returns, while a thread works under a lock and ignores its loss | gets the lock only after the lease |
 //! | `aborted` | aborts its member, and returns | sees no leave |
 //! | `request-in-main` | returns while it has a request | repeats its idempotent call at another member |
+//! | `exit-in-handler` | calls `process::exit` in a handler | the same |
 //! | `request-in-join-set`, `request-in-local-set` | the same, with the request in such a task of Tokio | the same |
 
 use std::future::{pending, ready};
@@ -40,6 +41,7 @@ pub(super) const GROUP: Group = Group {
         "lease-in-worker",
         "aborted",
         "request-in-main",
+        "exit-in-handler",
         "request-in-join-set",
         "request-in-local-set",
     ],
@@ -51,7 +53,8 @@ pub(super) const GROUP: Group = Group {
 
 static WORK: Text = Text::new("work");
 
-const LEAVE_TIME: Duration = Duration::from_millis(250);
+/// Longer than a test waits, so an exit must not wait for a request that has no handler any more.
+const LEAVE_TIME: Duration = TIMEOUT.saturating_mul(4);
 
 fn expected(Cell { subject, binding, .. }: Cell) -> Expected {
     match (subject, binding) {
@@ -100,11 +103,19 @@ async fn main(Cell { subject, binding, .. }: Cell) {
         }
         ("lease-in-worker", Member::Blocking(handle)) => {
             let lease = handle.locks(lock_config()).and_then(|locks| locks.lock(LOCK)).expect("it is free");
-            work_under(move || lease.is_held());
+            work_under(move || lease.token() > 0);
         }
         ("lease-in-worker", Member::Async(handle)) => {
             let lease = handle.locks(lock_config()).expect("it opens").lock(LOCK).await.expect("it is free");
-            work_under(move || lease.is_held());
+            work_under(move || lease.token() > 0);
+        }
+        ("exit-in-handler", _) => {
+            member.serve("serve", &WORK, |_| async {
+                println!("serving");
+                expect("return").await;
+                exit(0)
+            });
+            pending().await
         }
         ("aborted", _) => {
             member.join().await;
@@ -127,11 +138,11 @@ async fn main(Cell { subject, binding, .. }: Cell) {
     }
 }
 
-/// Starts a thread that checks a lease once, and then keeps it for ever.
-fn work_under(is_held: impl Fn() -> bool + Send + 'static) {
+/// Starts a thread that reads the token of a lease once, and then keeps it for ever.
+fn work_under(has_token: impl Fn() -> bool + Send + 'static) {
     let (begin, begun) = mpsc::channel();
     thread::spawn(move || {
-        begin.send(is_held()).expect("the program waits");
+        begin.send(has_token()).expect("the program waits");
         loop {
             thread::park();
         }

@@ -31,7 +31,7 @@ pub(crate) const BEHAVIOURS: &[(&str, super::Behaviour)] = list![
     a_client_accepts_no_datagrams_of_a_server_that_replaces_its_own,
     clients_that_have_ended_make_room_for_others,
     a_burst_is_handled_whole_whatever_the_length_of_the_queue,
-    a_client_that_reads_no_response_silences_no_other,
+    clients_that_read_no_response_silence_no_other,
 ];
 
 /// Behaviours of sockets with a file.
@@ -271,7 +271,7 @@ fn a_burst_is_handled_whole_whatever_the_length_of_the_queue(world: &World) {
     }
 }
 
-fn a_client_that_reads_no_response_silences_no_other(world: &World) {
+fn clients_that_read_no_response_silence_no_other(world: &World) {
     const RESPONSE: &[u8] = &[7; 10_000];
     let (report, reports) = unbounded();
     let server = world.serve(move |mut peer: Peer| {
@@ -288,6 +288,12 @@ fn a_client_that_reads_no_response_silences_no_other(world: &World) {
     let (mut deaf, mut other) = (world.client(&server), world.client(&server));
     deaf.send(b"flood");
     let unread = sent();
+    let _further = [(); 9].map(|()| {
+        let client = world.client(&server);
+        client.send(b"flood");
+        assert!(sent() > 0);
+        client
+    });
     // In all, more than the send buffer holds.
     for _ in 0..300 {
         other.send(b"one");
