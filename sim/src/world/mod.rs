@@ -31,6 +31,7 @@ pub(crate) mod program;
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -74,6 +75,8 @@ pub(crate) struct World<M: Participant = Node> {
     lost_addrs: Vec<Addr>,
     /// Links with properties of their own.
     pub(crate) special: BTreeSet<(NodeId, NodeId)>,
+    /// Latencies of the links between zones.
+    pub(crate) zone_latencies: BTreeMap<(NodeId, NodeId), RangeInclusive<Duration>>,
     /// Rules by kind. A later fault of the same kind replaces the rule.
     rules: BTreeMap<String, SharedRule>,
     pub(crate) eavesdropper: Eavesdropper,
@@ -139,6 +142,7 @@ impl<M: Participant> World<M> {
             new_addrs: 0,
             lost_addrs: Vec::new(),
             special: BTreeSet::new(),
+            zone_latencies: BTreeMap::new(),
             rules: BTreeMap::new(),
             eavesdropper: Eavesdropper::new(),
             operator: OperatorKey::new([45; 32], 0),
@@ -542,6 +546,18 @@ impl<M: Participant> World<M> {
         for (from, to) in std::mem::take(&mut self.special) {
             network.set_link(from, to, Link::default());
         }
+        self.zone_latencies.clear();
+    }
+
+    /// Restores the initial network, except for the latencies between zones.
+    pub(crate) fn repair_but_keep_zones(&mut self) {
+        let latencies = std::mem::take(&mut self.zone_latencies);
+        self.repair();
+        for (&(from, to), latency) in &latencies {
+            self.cluster.network.set_link(from, to, Link { latency: latency.clone(), loss: 0.0 });
+            self.special.insert((from, to));
+        }
+        self.zone_latencies = latencies;
     }
 }
 

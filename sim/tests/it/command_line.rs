@@ -161,16 +161,6 @@ fn a_run_that_ends_during_a_timed_fault_says_so() {
     assert!(!run("complete.txt", "run 3 s").stderr.contains("add `run"));
 }
 
-#[test]
-fn a_repair_says_that_it_ends_the_latency_between_zones() {
-    let remarks = |name, commands| {
-        let output = sim(&format!("run {}", file(name, format!("cluster 2\n{commands}")))).printed(0);
-        output.matches("`reconnect` keeps it").count()
-    };
-    assert_eq!(remarks("distant.txt", "zones n0 | n1 20 ms\nrepair\nrepair"), 1);
-    assert_eq!(remarks("near.txt", "zones n0 | n1\nlink n0 -> n1 20 ms\nrepair"), 0);
-}
-
 #[depth::large_test]
 fn compare_shows_the_rows_that_differ() {
     let table = sim("table --members 2 --loss 0").stdout;

@@ -72,6 +72,16 @@ fn an_unplugged_node_returns_only_after_a_repair() {
 }
 
 #[test]
+fn a_repair_keeps_the_latency_between_zones_and_ends_their_loss() {
+    let is_quick = "set n0 role = db\nexpect n2 reads n0 role = db within 290 ms";
+    let is_slow = "set n0 role = db\nrun 290 ms\nexpect n2 reads n0 role = nothing\n\
+                   expect n2 reads n0 role = db within 5 s";
+    holds(&format!("zones n0 | rest 300 ms loss 100 %\nrepair\n{is_slow}"));
+    holds(&format!("zones n0 | rest 300 ms\nrepair\nlink n0 -> everyone 1 ms\nrepair\n{is_slow}"));
+    holds(&format!("zones n0 | rest\nlink n0 -> everyone 300 ms\nrepair\n{is_quick}"));
+}
+
+#[test]
 fn there_are_no_false_deaths_while_one_node_connects_both_sides() {
     let five = "add 2\nexpect agreement within 10 s";
     holds(&format!("{five}\nbridge n0..n2 | rest over n2\nexpect no false deaths for 1 min"));

@@ -189,14 +189,18 @@ fn network_effect(fault: &NetworkFault) -> Option<Effect> {
     use Exemption::{BlackHole, BrokenStreams, Cut, Loss, SlowLink};
     Some(match fault {
         // Latency alone is no fault.
-        NetworkFault::Links(link) | NetworkFault::Link { link, .. } if link.loss == 0.0 => return None,
+        NetworkFault::Links(link) | NetworkFault::Link { link, .. } | NetworkFault::ZoneLink { link, .. }
+            if link.loss == 0.0 =>
+        {
+            return None;
+        }
         NetworkFault::Rejoin(_) | NetworkFault::Reconnect | NetworkFault::Repair | NetworkFault::Release => {
             return None;
         }
         NetworkFault::Nat { nodes, .. } => Effect::on(Cut, nodes),
-        NetworkFault::Link { from, to, .. } | NetworkFault::Hold { from, to } => {
-            Effect::on(Loss, from.iter().chain(to))
-        }
+        NetworkFault::Link { from, to, .. }
+        | NetworkFault::ZoneLink { from, to, .. }
+        | NetworkFault::Hold { from, to } => Effect::on(Loss, from.iter().chain(to)),
         NetworkFault::Links(_)
         | NetworkFault::StreamsOnly(_)
         | NetworkFault::Mtu { .. }

@@ -1,7 +1,6 @@
 //! Runs a scenario, line by line.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::mem;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::rc::Rc;
 use std::time::Duration;
@@ -234,10 +233,6 @@ fn execute(stage: &mut Stage<impl Participant>, command: &Command) -> Result<Vec
             let changed = change(stage, act);
             stage.world.steady.set(Some(stage.now()));
             changed?;
-            let is_repair = |fault: &Fault| matches!(fault, Fault::Network(NetworkFault::Repair));
-            if act.faults().iter().any(is_repair) && mem::take(&mut stage.has_links_between_zones) {
-                return Ok(vec!["the latency between zones has ended, too; `reconnect` keeps it".into()]);
-            }
         }
         Command::At { after, act } => {
             // The laws must not mistake the pauses between these commands for a steady cluster.
@@ -398,8 +393,6 @@ pub(super) struct Stage<M: Participant> {
     pub(super) longest_fault: Duration,
     /// When the last of those ends.
     timed_faults_end: Instant,
-    /// Whether `zones` has set links that no `repair` has reset.
-    has_links_between_zones: bool,
     /// Announces faults to the laws of messages.
     pub(super) announcer: Announcer,
     /// Whether the scenario has a thief, and has not reached `expect progress`.
@@ -486,7 +479,6 @@ impl<M: Participant> Stage<M> {
             faulty_since: None,
             longest_fault: Duration::ZERO,
             timed_faults_end: Instant::ZERO,
-            has_links_between_zones: false,
             announcer,
             has_thief: false,
             voters: None,
@@ -563,10 +555,6 @@ impl<M: Participant> Stage<M> {
                 self.timed_faults_end = self.timed_faults_end.max(self.now() + *time);
             }
             Act::Faults(faults) | Act::OneByOne { faults, .. } => {
-                // Only `zones` sets both registers and links.
-                if let [Fault::Member(_), .., Fault::Network(NetworkFault::Link { .. })] = faults[..] {
-                    self.has_links_between_zones = true;
-                }
                 let is_lasting =
                     |fault: &Fault| matches!(fault, Fault::Network(_)) && fault.lasts() == FOR_EVER;
                 if faults.iter().any(is_lasting) {
@@ -587,7 +575,6 @@ impl<M: Participant> Stage<M> {
     /// Ends the faults of the network.
     pub(super) fn repair(&mut self) {
         self.world.repair();
-        self.has_links_between_zones = false;
         self.world.cluster.release();
         self.announcer.repair(self.world.cluster.now());
     }

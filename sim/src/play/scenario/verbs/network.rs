@@ -23,6 +23,8 @@ pub(in super::super) enum NetworkFault {
     Links(Link),
     /// Behavior of the links from some nodes to others.
     Link { from: Vec<NodeId>, to: Vec<NodeId>, link: Link },
+    /// Behavior of the links from one zone to another. Their latency is a distance, which a repair keeps.
+    ZoneLink { from: Vec<NodeId>, to: Vec<NodeId>, link: Link },
     /// Nodes of different groups do not reach each other; nodes in no group reach all.
     Partition(Vec<Vec<NodeId>>),
     /// Nothing from some nodes reaches others.
@@ -93,7 +95,8 @@ pub(super) const VERBS: &[Verb] = &[
     ),
     Verb::new(
         "zones NODES | NODES [| NODES …] [TIME [to TIME]] [loss SHARE %]",
-        "the members of each group publish a zone, z1 and so on; how the links between zones behave",
+        "the members of each group publish a zone, z1 and so on; how the links between zones behave. Their latency \
+         outlasts `repair`",
         zones,
     ),
     Verb::new(
@@ -143,7 +146,11 @@ pub(super) const VERBS: &[Verb] = &[
     Verb::new("reconnect", "ends all partitions and isolation; all other faults continue", |_| {
         Ok(Command::fault(NetworkFault::Reconnect))
     }),
-    Verb::new("repair", "ends all faults of the network", |_| Ok(Command::fault(NetworkFault::Repair))),
+    Verb::new(
+        "repair",
+        "ends all faults of the network, and resets `links` and `link`; the latency between `zones` stays",
+        |_| Ok(Command::fault(NetworkFault::Repair)),
+    ),
     Verb::new(
         "block NODES | NODES [| NODES …]",
         "the same as `only streams between NODES | NODES`",
@@ -324,8 +331,9 @@ fn zones(words: &mut Words<'_>) -> Result<Command, Problem> {
     }
     for (from, to) in groups.iter().flat_map(|from| groups.iter().map(move |to| (from, to))) {
         let link = link.clone().filter(|_| from != to);
-        faults
-            .extend(link.map(|link| NetworkFault::Link { from: from.clone(), to: to.clone(), link }.into()));
+        faults.extend(
+            link.map(|link| NetworkFault::ZoneLink { from: from.clone(), to: to.clone(), link }.into()),
+        );
     }
     Ok(Command::Act(Act::Faults(faults)))
 }
@@ -364,6 +372,12 @@ impl NetworkFault {
                     world.special.insert((from, to));
                 }
             }
+            Self::ZoneLink { from, to, link } => {
+                for pair in from.iter().flat_map(|&from| to.iter().map(move |&to| (from, to))) {
+                    world.zone_latencies.insert(pair, link.latency.clone());
+                }
+                Self::Link { from, to, link }.apply(world);
+            }
             Self::Partition(groups) => network.partition(&slices(&groups)),
             Self::Oneway { from, to } => network.partition_oneway(&from, &to),
             Self::Isolate(node) => network.isolate(node),
@@ -371,7 +385,7 @@ impl NetworkFault {
             Self::Ring { nodes, reach } => network.wide_ring(&nodes, reach),
             Self::Clog { nodes, within } => world.cluster.clog(&nodes, within),
             Self::Reconnect => network.repair(),
-            Self::Repair => world.repair(),
+            Self::Repair => world.repair_but_keep_zones(),
             Self::Hold { from, to } => network.hold(&from, &to),
             Self::Release => world.cluster.release(),
             Self::Streams(faults) => network.set_streams(faults),
