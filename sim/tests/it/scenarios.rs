@@ -1,7 +1,13 @@
 //! Scenarios: what the files in `sim/scenarios` do not cover.
 
-use sim::Checker;
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+use sim::internal::Note;
+use sim::laws::HasNode;
 use sim::scenario::{LIBRARY, Outcome, Scenario, Told};
+use sim::{Broken, Checker, NodeId, Step};
 use swim_core::Node;
 
 pub(crate) fn parse(text: &str) -> Scenario {
@@ -37,6 +43,30 @@ fn every_scenario_has_a_title_of_whole_sentences() {
         let title = scenario.title();
         assert!(title.ends_with(['.', '?']) && !title.contains(['#', '\n']), "{name}: {title}");
     }
+}
+
+/// Number of requests that the latest process of each node has handled.
+#[derive(Clone, Default)]
+struct Handled(Rc<RefCell<BTreeMap<NodeId, usize>>>);
+
+impl<M: HasNode> Checker<M> for Handled {
+    fn check(&mut self, step: &Step<'_, M>) -> Result<(), Broken> {
+        let notes = step.machine.program().expect("a program").notes();
+        let count = notes.iter().filter(|note| matches!(note, Note::Started { .. })).count();
+        self.0.borrow_mut().insert(step.node, count);
+        Ok(())
+    }
+}
+
+#[test]
+fn the_servers_of_the_rolling_restart_handle_all_calls() {
+    let text = include_str!("../../scenarios/a_rolling_restart_with_calls.txt");
+    // The first restart is enough, and keeps the test quick.
+    let scenario = parse(text.split_once("leave n1").expect("a second restart").0);
+    let handled = Handled::default();
+    assert_eq!(scenario.play_messages(1, vec![Box::new(handled.clone())], &mut |_| {}).failure, None);
+    let handled = handled.0.borrow();
+    assert!(handled[&NodeId(3)] == 0 && handled.values().sum::<usize>() > 0, "{handled:?}");
 }
 
 #[test]

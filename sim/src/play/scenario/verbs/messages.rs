@@ -64,6 +64,11 @@ pub(super) const VERBS: &[Verb] = &[
         ask,
     ),
     Verb::new(
+        "client NODES",
+        "they serve no requests until they restart, so other members handle their calls to `any`",
+        |words| Ok(perform(words.nodes()?, [ProgramCommand::RejectRequests], Repetition::ONCE)),
+    ),
+    Verb::new(
         "store NODES [COUNT [of SIZE]] [every TIME] [for TIME]",
         "each of these changes its key-values, several in one write, and all others copy them; with `for`, one expires",
         |words| {
