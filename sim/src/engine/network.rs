@@ -225,6 +225,13 @@ impl Network {
         &self.default_link
     }
 
+    /// Returns the links that differ from the usual one, each with its sender and its receiver.
+    #[cfg(feature = "scenarios")]
+    pub(crate) fn unusual_links(&self) -> impl Iterator<Item = (NodeId, NodeId, &Link)> {
+        let links = self.links.iter().map(|(&(from, to), link)| (from, to, link));
+        links.filter(|(from, to, link)| from != to && **link != self.default_link)
+    }
+
     /// Whether there is any partition or isolation.
     #[must_use]
     pub fn has_cuts(&self) -> bool {

@@ -284,3 +284,47 @@ fn a_page_counts_messages_and_calls() {
     let page = to_html(&recorder.recording(), &story());
     assert!(page.contains("Messages: 20 read, 0 missed. Calls: 1 answered, 0 not."));
 }
+
+/// Returns the moments of the whole cluster in the order of time.
+fn milestones(page: &str) -> Vec<String> {
+    let mut all: Vec<(u64, String, String)> =
+        serde_json::from_value(data(page)["milestones"].take()).unwrap();
+    all.sort_by_key(|(at, ..)| *at);
+    all.into_iter().map(|(.., text)| text).collect()
+}
+
+#[depth::large_test]
+fn the_moments_of_a_split_have_each_death_and_the_reunion() {
+    let page = page_of(
+        "cluster 16\nrun 2 s\npartition half | rest\nrun 30 s\nrepair\nexpect agreement within 1 min",
+    );
+    let (data, moments) = (data(&page), milestones(&page));
+    let charted = data["news"].as_array().unwrap().len() as u64;
+    assert!(charted < data["newsSeen"].as_u64().unwrap(), "the chart has only a sample");
+    let place = |start: &str| moments.iter().position(|text| text.starts_with(start)).expect(start);
+    for node in 0..16 {
+        assert!(place(&format!("n{node} is dead: the last of 8")) < place("first contact after the cut"));
+    }
+    assert!(place("first contact after the cut") < place("all nodes agree again"));
+}
+
+#[test]
+fn a_death_that_only_one_node_knows_of_is_a_moment() {
+    assert!(milestones(&crash(2, 1).0).contains(&"n1 is dead: the only one to know".into()));
+}
+
+#[test]
+fn a_page_names_the_latency_between_zones_and_each_change_of_links() {
+    let page = page_of(
+        "cluster 6\nzones half | rest 120 ms\nrun 1 s\nrepair\nrun 1 s\n\
+         links 2 ms\nrun 1 s\nlinks 3 ms\nrun 1 s\nlinks 4 ms loss 0.1 %\nrun 1 s",
+    );
+    let words = between(&page, "<ul class=\"words\">", "</ul>");
+    for part in [
+        "From 1.000 s on, the links between n0…n2 and n3…n5 have a latency of 120 ms one way and no loss.",
+        "From 5.000 s on, the links have a latency of 4 ms one way and 0.1 % loss.",
+    ] {
+        assert!(words.contains(part), "no {part:?} in {words}");
+    }
+    assert!(!words.contains("alike again"), "{words}");
+}

@@ -18,9 +18,11 @@
 //! # What it leaves out
 //!
 //! Of more than 40 000 datagrams the player shows a random sample. Very many changes of beliefs are shown in longer steps
-//! of time. Only the first [`NODES_MAX`] nodes are recorded. The page says which of these limits applied.
+//! of time. Only the first [`NODES_MAX`] nodes are recorded. The number of moments, and of updates in a chart, is limited too.
+//! The page says which of these limits applied.
 
 mod beliefs;
+mod milestones;
 mod news;
 mod packets;
 mod recorder;
@@ -125,20 +127,42 @@ fn samples(recording: &Recording) -> String {
     let mail = recording.mail.flights();
     let seen = recording.flights.seen() + mail.seen();
     let kept = (recording.flights.kept() + mail.kept()) as u64;
-    let flights = match words::grouped(seen) {
-        all if kept == seen => format!("All {all} messages are in this page."),
-        all => format!("{} of {all} messages are in this page, a random sample.", words::grouped(kept)),
-    };
+    let mut sentences = vec![match words::grouped(seen) {
+        all if kept == seen => format!("All {all} recorded messages are in this page."),
+        all => {
+            format!("{} of {all} recorded messages are in this page, a random sample.", words::grouped(kept))
+        }
+    }];
+    if recording.mail.has_programs {
+        sentences.push(
+            "Broadcasts, key-values and locks are not recorded as messages, and neither are messages without a certain \
+             receiver that no member has read."
+                .into(),
+        );
+    }
+    if recording.mail.unfollowed > 0 {
+        let count = words::grouped(recording.mail.unfollowed);
+        sentences.push(format!("Messages and calls that are only counted: {count}."));
+    }
     let beliefs = recording.beliefs.encode();
-    let ends = beliefs.end.map_or_else(String::new, |end| {
-        format!(" Beliefs are shown up to {} only: there were too many.", words::seconds(end))
-    });
-    let more = if recording.nodes.len() == NODES_MAX {
-        format!(" Nodes after the first {NODES_MAX} are left out.")
-    } else {
-        String::new()
-    };
-    format!("{flights} Beliefs are shown in steps of {} ms.{ends}{more}", beliefs.step / 1_000)
+    sentences.push(format!("Beliefs are shown in steps of {} ms.", beliefs.step / 1_000));
+    let ends = [
+        ("Beliefs", beliefs.end),
+        ("Updates", recording.news.full),
+        ("Moments of nodes", recording.moments.get(MOMENTS_MAX).map(|moment| moment.at)),
+        ("Partitions", recording.shapes.get(MOMENTS_MAX).map(|(at, _)| *at)),
+        ("Figures and sentences", recording.full),
+    ];
+    for (what, end) in ends {
+        if let Some(end) = end {
+            sentences
+                .push(format!("{what} are complete up to {} only: there was too much.", words::seconds(end)));
+        }
+    }
+    if recording.nodes.len() == NODES_MAX {
+        sentences.push(format!("Nodes after the first {NODES_MAX} are left out."));
+    }
+    sentences.join(" ")
 }
 
 fn escape(text: &str) -> String {
@@ -151,6 +175,11 @@ fn data(recording: &Recording, story: &Story, deaths: &[Death], agreement: &Agre
     let flights = &recording.flights;
     let names: Vec<_> = recording.nodes.iter().map(|row| row.name.as_str()).collect();
     let moments = recording.moments.iter().take(MOMENTS_MAX);
+    let milestones = milestones::milestones(recording, agreement);
+    let listed = milestones.iter().take(MOMENTS_MAX).map(|it| json!([it.at, it.kind, it.text]));
+    let lengths = [recording.moments.len(), recording.shapes.len(), milestones.len()];
+    let news = news(recording);
+    let step = news.len().div_ceil(NEWS_MAX).max(1);
     json!({
         "nodes": names,
         "clusters": clusters(recording),
@@ -159,7 +188,8 @@ fn data(recording: &Recording, story: &Story, deaths: &[Death], agreement: &Agre
             json!({ "at": failure.time.as_nanos() / 1_000, "node": failure.node.0, "rule": failure.rule })
         }),
         "moments": moments.map(|moment| json!([moment.at, moment.node.0, moment.turn.name()])).collect::<Vec<_>>(),
-        "momentsSeen": recording.moments.len(),
+        "milestones": listed.collect::<Vec<_>>(),
+        "momentsOmitted": lengths.iter().map(|length| length.saturating_sub(MOMENTS_MAX)).sum::<usize>(),
         "shapes": shapes(recording),
         "beliefs": { "step": beliefs.step, "end": beliefs.end, "data": Base64::encode_string(&beliefs.bytes) },
         "flights": { "seen": flights.seen(), "kept": flights.kept(), "data": Base64::encode_string(&flights.encode()) },
@@ -170,8 +200,9 @@ fn data(recording: &Recording, story: &Story, deaths: &[Death], agreement: &Agre
             "packets": recording.load.packets,
             "bytes": recording.load.bytes,
         },
-        "news": news(recording),
-        "deaths": deaths.iter().take(NEWS_MAX).map(death).collect::<Vec<_>>(),
+        "news": news.iter().step_by(step).map(|item| spread(recording, item)).collect::<Vec<_>>(),
+        "newsSeen": news.len(),
+        "deaths": deaths.iter().map(death).collect::<Vec<_>>(),
         "detection": { "suspected": detection(deaths, |death| &death.suspected), "declared": detection(deaths, |death| &death.declared) },
         "agreement": agreement.curve,
     })
@@ -209,32 +240,21 @@ fn shapes(recording: &Recording) -> Vec<Value> {
         .collect()
 }
 
-/// Returns how updates spread, without those of the start and those that a single node received.
-fn news(recording: &Recording) -> Vec<Value> {
+/// Returns the updates that have spread, without those of the start.
+fn news(recording: &Recording) -> Vec<&Item> {
     let last_start =
         recording.moments.iter().filter(|moment| moment.turn == Turn::Start).map(|moment| moment.at).max();
     let matters = |item: &&Item| {
         item.told.len() > 1 && (item.topic != NewsTopic::Joined || Some(item.since) > last_start)
     };
-    let items: Vec<&Item> = recording.news.items().iter().filter(matters).collect();
-    let step = items.len().div_ceil(NEWS_MAX).max(1);
-    items.into_iter().step_by(step).map(|item| spread(recording, item)).collect()
+    recording.news.items().iter().filter(matters).collect()
 }
 
 /// Returns how an update spread: the times after which nodes knew it, in microseconds.
 fn spread(recording: &Recording, item: &Item) -> Value {
     let mut times: Vec<u64> = item.told.values().map(|at| at - item.since).collect();
     times.sort_unstable();
-    let name = recording.name(item.subject);
-    let (kind, text) = match &item.topic {
-        NewsTopic::Joined => ("join", format!("{name} joined")),
-        NewsTopic::Suspected => ("suspect", format!("{name} is suspected")),
-        NewsTopic::Refuted => ("refute", format!("{name} refuted")),
-        NewsTopic::Failed => ("dead", format!("{name} is dead")),
-        NewsTopic::Left => ("left", format!("{name} left")),
-        NewsTopic::Register(key, Some(_)) => ("register", format!("{name} set {key}")),
-        NewsTopic::Register(key, None) => ("register", format!("{name} removed {key}")),
-    };
+    let (kind, text) = item.describe(recording);
     json!({ "kind": kind, "text": text, "since": item.since, "heard": times.len(), "times": thinned(&times) })
 }
 
@@ -296,6 +316,19 @@ mod tests {
             told.iter()
                 .all(|shape| shape["text"].as_str().is_some_and(|text| text.ends_with("192 more groups")))
         );
+    }
+
+    #[test]
+    fn a_page_says_how_many_moments_it_omits_and_from_when() {
+        let moment = |at| recorder::NodeMoment { at, node: NodeId(0), turn: Turn::Refute };
+        let mut recording = Recording::default();
+        recording.moments.extend((0..MOMENTS_MAX as u64).map(moment));
+        assert!(!samples(&recording).contains("only"));
+        recording.moments.push(moment(7_000_000));
+        assert!(samples(&recording).contains("Moments of nodes are complete up to 7.000 s only"));
+        let story =
+            Story { title: String::new(), command: String::new(), setting: String::new(), failure: None };
+        assert_eq!(data(&recording, &story, &[], &AgreementCurve::default())["momentsOmitted"], 1);
     }
 
     #[test]

@@ -43,12 +43,30 @@ pub(super) struct Item {
     pub(super) told: BTreeMap<NodeId, u64>,
 }
 
+impl Item {
+    /// Returns the name of its kind in the page, and its content in words.
+    pub(super) fn describe(&self, recording: &Recording) -> (&'static str, String) {
+        let name = recording.name(self.subject);
+        match &self.topic {
+            NewsTopic::Joined => ("join", format!("{name} joined")),
+            NewsTopic::Suspected => ("suspect", format!("{name} is suspected")),
+            NewsTopic::Refuted => ("refute", format!("{name} refuted")),
+            NewsTopic::Failed => ("dead", format!("{name} is dead")),
+            NewsTopic::Left => ("left", format!("{name} left")),
+            NewsTopic::Register(key, Some(_)) => ("register", format!("{name} set {key}")),
+            NewsTopic::Register(key, None) => ("register", format!("{name} removed {key}")),
+        }
+    }
+}
+
 /// All updates of a run.
 #[derive(Debug, Default)]
 pub(super) struct News {
     items: Vec<Item>,
     places: BTreeMap<Key, usize>,
     told: usize,
+    /// Time of the first missing receipt, in microseconds.
+    pub(super) full: Option<u64>,
 }
 
 impl News {
@@ -62,6 +80,7 @@ impl News {
     ) {
         let Some(key) = key(fact, subject) else { return };
         if self.told == TOLD_MAX {
+            self.full.get_or_insert(micros(now));
             return;
         }
         self.told += 1;

@@ -164,7 +164,12 @@ pub(super) enum Fate {
     Lost,
     /// Stopped by a partition.
     Cut,
+    /// Its call failed after this number of microseconds.
+    Failed(u64),
 }
+
+/// Receiver of a request whose caller has named no single member.
+const UNNAMED: NodeId = NodeId(u32::MAX);
 
 /// Flights whose hashed number is below a threshold, which is halved whenever there are too many. So each has the same
 /// chance, and the sample of a run is always the same.
@@ -207,7 +212,7 @@ impl Flights {
     }
 
     /// Encodes for each flight `microseconds since the last one · from · to · kind << 2 | fate`, and its duration in
-    /// microseconds if it arrives (fate 0).
+    /// microseconds if it arrives (fate 0) or its call fails (fate 3).
     pub(super) fn encode(&self) -> Vec<u8> {
         let (mut out, mut last) = (Vec::new(), 0);
         let mut kept: Vec<&Flight> = self.kept.iter().map(|(_, flight)| flight).collect();
@@ -220,6 +225,7 @@ impl Flights {
                 Fate::Arrives(delay) => (0, Some(*delay)),
                 Fate::Lost => (1, None),
                 Fate::Cut => (2, None),
+                Fate::Failed(delay) => (3, Some(*delay)),
             };
             varint(u64::from(kind.number()) << 2 | number, &mut out);
             if let Some(delay) = delay {
@@ -252,18 +258,25 @@ pub(super) struct Mail {
     pub(super) missed: u64,
     pub(super) answered: u64,
     pub(super) unanswered: u64,
+    /// Number of messages and calls that have ended, and whose start was not recorded.
+    pub(super) unfollowed: u64,
+    /// Whether any member has run a program.
+    pub(super) has_programs: bool,
 }
 
 /// Call without an end so far.
 #[derive(Debug)]
 struct OpenCall {
     at: u64,
+    to: NodeId,
+    is_many: bool,
     /// Members that handle it, and when each responds, in microseconds.
     workers: Vec<(NodeId, u64)>,
 }
 
 impl Mail {
     pub(super) fn read_note(&mut self, at: u64, by: MemberRun, note: &Note) {
+        self.has_programs = true;
         match note {
             Note::Sent { number, to, is_certain, .. } if self.unread.len() < FOLLOWED_MAX => {
                 self.unread.extend(to.iter().map(|reader| ((by, *number, *reader), (at, *is_certain))));
@@ -272,11 +285,15 @@ impl Mail {
                 self.read += 1;
                 if let Some((sent, _)) = self.unread.remove(&(*from, *number, by)) {
                     self.fly(PacketKind::Message, sent, node(*from), node(by), Fate::Arrives(at - sent));
+                } else {
+                    self.unfollowed += 1;
                 }
             }
             Note::Missed { count, .. } => self.missed += count,
             Note::Asked(asked) if self.calls.len() < FOLLOWED_MAX => {
-                self.calls.insert((by, asked.number), OpenCall { at, workers: Vec::new() });
+                let to = asked.to.map_or(UNNAMED, NodeId);
+                let call = OpenCall { at, to, is_many: asked.is_many, workers: Vec::new() };
+                self.calls.insert((by, asked.number), call);
             }
             Note::Started { caller, number, ready } => {
                 if let Some(call) = self.calls.get_mut(&(*caller, *number)) {
@@ -289,34 +306,57 @@ impl Mail {
                 let is_answered = *end == Ended::Answered;
                 self.answered += u64::from(is_answered);
                 self.unanswered += u64::from(!is_answered);
-                let workers = self.calls.remove(&(by, *number)).map(|call| call.workers);
-                for (worker, ready) in workers.into_iter().flatten() {
-                    let ready = ready.min(at);
-                    let fate = if is_answered { Fate::Arrives(at - ready) } else { Fate::Lost };
-                    self.fly(PacketKind::Answer, ready, worker, node(by), fate);
+                match self.calls.remove(&(by, *number)) {
+                    Some(call) => self.end_call(at, node(by), call, is_answered),
+                    None => self.unfollowed += 1,
                 }
             }
             _ => {}
         }
     }
 
-    /// Records a message, unless a member sent it to itself.
-    fn fly(&mut self, kind: PacketKind, at: u64, from: NodeId, to: NodeId, fate: Fate) {
-        if from != to {
-            self.flights.note(Flight { at, from, to, kind, fate });
+    fn end_call(&mut self, at: u64, caller: NodeId, call: OpenCall, is_answered: bool) {
+        // A request has a flight once a handler starts. These have reached none, or perhaps not all.
+        if !is_answered && (call.workers.is_empty() || call.is_many) {
+            self.fly(PacketKind::Request, call.at, caller, call.to, Fate::Failed(at - call.at));
+        }
+        for (worker, ready) in call.workers {
+            let ready = ready.min(at);
+            let fate = if is_answered { Fate::Arrives(at - ready) } else { Fate::Failed(at - ready) };
+            self.fly(PacketKind::Answer, ready, worker, caller, fate);
         }
     }
 
-    /// Returns the sample, with the messages that never arrived.
+    fn fly(&mut self, kind: PacketKind, at: u64, from: NodeId, to: NodeId, fate: Fate) {
+        self.flights.note(Flight { at, from, to, kind, fate });
+    }
+
+    /// Returns the number of calls that were still open at the end of their caller, or of the run.
+    pub(super) fn open(&self) -> u64 {
+        self.calls.len() as u64
+    }
+
+    /// Returns the sample, with the messages and requests that never arrived.
     pub(super) fn flights(&self) -> Flights {
         let mut flights = self.flights.clone();
         for (&(from, _, to), &(at, is_certain)) in &self.unread {
-            if is_certain && from.member != to.member {
+            if is_certain {
                 flights.note(Flight {
                     at,
                     from: node(from),
                     to: node(to),
                     kind: PacketKind::Message,
+                    fate: Fate::Lost,
+                });
+            }
+        }
+        for (&(caller, _), &OpenCall { at, to, ref workers, .. }) in &self.calls {
+            if workers.is_empty() {
+                flights.note(Flight {
+                    at,
+                    from: node(caller),
+                    to,
+                    kind: PacketKind::Request,
                     fate: Fate::Lost,
                 });
             }
@@ -372,6 +412,44 @@ mod tests {
         let half = flights.kept() / 2;
         assert!((FLIGHTS_MAX / 2 - 1_000..=FLIGHTS_MAX).contains(&flights.kept()), "{}", flights.kept());
         assert!(pings.abs_diff(half) < half / 10 && late.abs_diff(half) < half / 10, "{pings} {late} {half}");
+    }
+
+    /// Returns the kind, the receiver and the fate of each flight between three programs.
+    fn mail_of(commands: &str) -> Vec<(PacketKind, NodeId, &'static str)> {
+        let text = format!("cluster 3\nrun 8 s\n{commands}");
+        let recorder = super::super::Recorder::new();
+        let scenario = crate::scenario::Scenario::parse("calls", &text, None).expect("a scenario");
+        assert_eq!(scenario.play_messages(1, vec![recorder.of_programs()], &mut |_| {}).failure, None);
+        let flights = recorder.recording().mail.flights();
+        let fate = |flight: &Flight| match flight.fate {
+            Fate::Arrives(_) => "arrives",
+            Fate::Lost | Fate::Cut => "lost",
+            Fate::Failed(_) => "failed",
+        };
+        flights.kept.iter().map(|(_, flight)| (flight.kind, flight.to, fate(flight))).collect()
+    }
+
+    #[test]
+    fn a_failed_call_has_a_flight_although_no_handler_has_started() {
+        let failed = |to| (PacketKind::Request, to, "failed");
+        let cut_off = |call| mail_of(&format!("isolate n0\n{call} within 1 s\nrun 2 s"));
+        assert_eq!(cut_off("ask n0 -> n1"), [failed(NodeId(1))]);
+        assert_eq!(cut_off("client n0\nask n0 -> any"), [failed(UNNAMED)]);
+        assert!(cut_off("ask n0 -> everyone").contains(&failed(UNNAMED)));
+    }
+
+    #[test]
+    fn a_request_of_a_caller_that_has_crashed_is_lost() {
+        let flights = mail_of("isolate n0\nask n0 -> n1\nrun 1 s\ncrash n0\nrun 1 s");
+        assert_eq!(flights, [(PacketKind::Request, NodeId(1), "lost")]);
+    }
+
+    #[test]
+    fn an_answered_call_has_a_request_and_an_answer_also_within_one_member() {
+        for to in [0, 1].map(NodeId) {
+            let expected = [(PacketKind::Request, to, "arrives"), (PacketKind::Answer, NodeId(0), "arrives")];
+            assert_eq!(mail_of(&format!("ask n0 -> {to}\nrun 1 s")), expected);
+        }
     }
 
     #[test]

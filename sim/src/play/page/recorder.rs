@@ -68,9 +68,13 @@ pub struct Recording {
     pub(super) config: Option<Config>,
     /// Behavior of the links, each from a time in microseconds on.
     pub(super) links: Vec<(u64, Link)>,
+    /// Links that differ from the others, each list from a time in microseconds on.
+    pub(super) unusual_links: Vec<(u64, Vec<LinkGroup>)>,
     /// Partitions, each from a time in microseconds on.
     pub(super) shapes: Vec<(u64, Shape)>,
     pub(super) moments: Vec<NodeMoment>,
+    /// Time of the first missing moment or change of the network, in microseconds.
+    pub(super) full: Option<u64>,
     pub(super) beliefs: Beliefs,
     pub(super) news: News,
     pub(super) flights: Flights,
@@ -200,19 +204,32 @@ impl Recording {
     }
 
     fn note(&mut self, now: Instant, node: NodeId, turn: Turn) {
-        if self.moments.len() < MOMENTS_MAX && (node.0 as usize) < self.nodes.len() {
+        if (node.0 as usize) < self.nodes.len() && self.has_room(self.moments.len()) {
             self.moments.push(NodeMoment { at: micros(now), node, turn });
         }
     }
 
+    /// Whether a list of this length can take another entry. Otherwise, records that one is missing.
+    fn has_room(&mut self, length: usize) -> bool {
+        if length >= MOMENTS_MAX {
+            self.full.get_or_insert(self.end);
+        }
+        length < MOMENTS_MAX
+    }
+
     fn network(&mut self, network: &Network) {
         let link = network.usual_link();
-        if self.links.len() < MOMENTS_MAX && self.links.last().is_none_or(|(_, last)| last != link) {
+        if self.links.last().is_none_or(|(_, last)| last != link) && self.has_room(self.links.len()) {
             self.links.push((self.end, link.clone()));
+        }
+        let groups = LinkGroup::all_of(network);
+        let last = self.unusual_links.last().map_or(&[][..], |(_, last)| last);
+        if last != groups && self.has_room(self.unusual_links.len()) {
+            self.unusual_links.push((self.end, groups));
         }
         let shape = Shape::of(network, u32::try_from(self.nodes.len()).unwrap_or(u32::MAX));
         let whole = Shape::default();
-        if self.shapes.len() < MOMENTS_MAX && self.shapes.last().map_or(&whole, |(_, last)| last) != &shape {
+        if self.shapes.last().map_or(&whole, |(_, last)| last) != &shape && self.has_room(self.shapes.len()) {
             self.shapes.push((self.end, shape));
         }
     }
@@ -291,6 +308,33 @@ impl Turn {
             Self::Refute => "refute",
             Self::Unanswered => "unanswered",
         }
+    }
+}
+
+/// Equal links from each of some nodes to each of others, such as those between two zones.
+#[derive(Debug, PartialEq)]
+pub(super) struct LinkGroup {
+    pub(super) from: Vec<NodeId>,
+    pub(super) to: Vec<NodeId>,
+    pub(super) link: Link,
+}
+
+impl LinkGroup {
+    /// Returns the links that differ from the usual one.
+    fn all_of(network: &Network) -> Vec<Self> {
+        let mut receivers = BTreeMap::new();
+        for (from, to, link) in network.unusual_links() {
+            let kind = (*link.latency.start(), *link.latency.end(), link.loss.to_bits());
+            receivers.entry((kind, from)).or_insert_with(|| (link, Vec::new())).1.push(to);
+        }
+        let mut groups = BTreeMap::new();
+        for ((kind, from), (link, to)) in receivers {
+            let group = groups.entry((kind, to.clone()));
+            group.or_insert_with(|| Self { from: Vec::new(), to, link: link.clone() }).from.push(from);
+        }
+        let mut groups: Vec<Self> = groups.into_values().collect();
+        groups.sort_by_key(|group| group.from[0]);
+        groups
     }
 }
 

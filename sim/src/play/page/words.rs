@@ -9,7 +9,7 @@ use swim_core::{Config, State};
 use super::beliefs::Learned;
 use super::news::{AgreementCurve, Death, NewsTopic};
 use super::packets::Mail;
-use super::recorder::{NodeMoment, Recording, Shape, Turn};
+use super::recorder::{LinkGroup, NodeMoment, Recording, Shape, Turn};
 use crate::{Link, NodeId};
 
 /// Maximum number of sentences of one kind. The page's table of moments has the rest.
@@ -26,6 +26,7 @@ pub(super) fn words(recording: &Recording, deaths: &[Death], agreement: &Agreeme
         ("crash", "crashes", crashes),
         ("departure", "departures", departures(recording)),
         ("change of the network", "changes of the network", partitions(recording, agreement)),
+        ("change of links", "changes of links", link_sentences(recording)),
     ];
     let (mut first, mut more) = (Vec::new(), Vec::new());
     for (one, many, mut sentences) in told {
@@ -81,18 +82,58 @@ fn preset(recording: &Recording) -> &'static str {
 
 fn network(recording: &Recording) -> String {
     let Some((_, first)) = recording.links.first() else { return "The network was not used.".into() };
-    let mut text = format!("The links have {}", link(first));
-    for (at, changed) in recording.links.iter().skip(1).take(2) {
-        let _ = write!(text, "; from {} on {}", seconds(*at), link(changed));
+    format!("The links have {}.", link(first))
+}
+
+fn link_sentences(recording: &Recording) -> Vec<(u64, String)> {
+    let sentence = |(at, text)| (at, format!("From {} on, {text}.", seconds(at)));
+    link_changes(recording).into_iter().map(sentence).collect()
+}
+
+/// Describes each change of latency or loss, in the order of time.
+pub(super) fn link_changes(recording: &Recording) -> Vec<(u64, String)> {
+    let usual =
+        recording.links.iter().skip(1).map(|(at, new)| (*at, format!("the links have {}", link(new))));
+    let unusual = recording.unusual_links.iter().map(|(at, groups)| (*at, link_groups(recording, groups)));
+    let mut changes: Vec<_> = usual.chain(unusual).collect();
+    changes.sort_by_key(|(at, _)| *at);
+    changes
+}
+
+fn link_groups(recording: &Recording, groups: &[LinkGroup]) -> String {
+    if groups.is_empty() {
+        return "all links are alike again".into();
     }
-    text + "."
+    let (mut texts, mut rest) = (Vec::new(), groups.iter().collect::<Vec<_>>());
+    while !rest.is_empty() && texts.len() < PAIRS_MAX {
+        let group = rest.remove(0);
+        let (from, to) = (names(recording, &group.from), names(recording, &group.to));
+        let is_reverse =
+            |other: &&LinkGroup| other.from == group.to && other.to == group.from && other.link == group.link;
+        let ends = match rest.iter().position(is_reverse) {
+            Some(reverse) => {
+                rest.remove(reverse);
+                format!("between {from} and {to}")
+            }
+            None => format!("from {from} to {to}"),
+        };
+        texts.push(format!("the links {ends} have {}", link(&group.link)));
+    }
+    let more: usize = rest.iter().map(|group| group.from.len() * group.to.len()).sum();
+    if more > 0 {
+        texts.push(format!("and {} with other properties", count(more as u64, "more link")));
+    }
+    texts.join("; ")
 }
 
 fn link(link: &Link) -> String {
-    let millis = |time: &std::time::Duration| format!("{}", time.as_secs_f64() * 1e3);
+    let millis = |time: &std::time::Duration| time.as_nanos() as f64 / 1e6;
     let (shortest, longest) = (millis(link.latency.start()), millis(link.latency.end()));
-    let loss = if link.loss > 0.0 { format!("{:.0} % loss", link.loss * 100.0) } else { "no loss".into() };
-    format!("a latency of {shortest} to {longest} ms one way and {loss}")
+    let is_constant = link.latency.start() == link.latency.end();
+    let latency = if is_constant { shortest.to_string() } else { format!("{shortest} to {longest}") };
+    let percent = (link.loss * 1e6).round() / 1e4;
+    let loss = if link.loss > 0.0 { format!("{percent} % loss") } else { "no loss".into() };
+    format!("a latency of {latency} ms one way and {loss}")
 }
 
 fn crash(recording: &Recording, death: &Death) -> String {
@@ -130,9 +171,11 @@ fn before(death: &Death) -> String {
 /// Describes messages and calls, if there were any.
 fn mail(recording: &Recording) -> Option<String> {
     let Mail { read, missed, answered, unanswered, .. } = &recording.mail;
-    (read + missed + answered + unanswered > 0).then(|| {
+    let open = recording.mail.open();
+    (read + missed + answered + unanswered + open > 0).then(|| {
+        let open = if open > 0 { format!(", {} without an end", grouped(open)) } else { String::new() };
         format!(
-            "Messages: {} read, {} missed. Calls: {} answered, {} not.",
+            "Messages: {} read, {} missed. Calls: {} answered, {} not{open}.",
             grouped(*read),
             grouped(*missed),
             grouped(*answered),

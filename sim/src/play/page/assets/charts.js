@@ -124,12 +124,13 @@ const charts = {
     const crashes = recording.deaths.length;
     chart.legend(lines.map(([color, text, times]) => [`var(--${color})`, `${text}: half ${percentile(times, 0.5)}, 99 % ${percentile(times, 0.99)}`]));
     chart.hover((x) => [`${x.toFixed(3)} s after the crash`, ...drawn.map(([text, points]) => `${shareAt(points, x).toFixed(1)} % ${text}`)].join("\n"));
-    document.getElementById("detect-caption").textContent = crashes === 1 ? "How soon the crash is noticed" : `How soon a crash is noticed (${grouped(crashes)}${crashes === 48 ? " or more" : ""} crashes)`;
+    document.getElementById("detect-caption").textContent = crashes === 1 ? "How soon the crash is noticed" : `How soon a crash is noticed (${grouped(crashes)} crashes)`;
   },
 
   spread() {
     const box = document.getElementById("spread");
     const items = recording.news.filter(({ times }) => times.length > 1);
+    if (items.length < recording.newsSeen) box.previousElementSibling.textContent = `How news spreads (a sample: ${items.length} of ${grouped(recording.newsSeen)} updates)`;
     if (!items.length) return box.replaceChildren(element("p", { className: "none" }, "There was no news after the start."));
     const right = (Math.max(...items.map(({ times }) => times[times.length - 1])) / 1e6) * 1.08 || 0.001;
     const chart = new Chart(box, { right, top: 100, unit: " s", y: (share) => `${share} %`, label: "Share of the nodes that heard a piece of news, by the time since the first one knew it" });

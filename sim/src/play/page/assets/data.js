@@ -54,7 +54,8 @@ const log = (() => {
 })();
 
 // Packets, and what programs say to each other, in the order of their sending. Fates: 0 arrives after `delay`, 1 lost,
-// 2 cut.
+// 2 cut, 3 its call fails after `delay`. A request whose caller named no single member has a receiver that is no node.
+const FAILED = 3;
 const kinds = [...recording.load.kinds, ...recording.mail.kinds];
 const isMail = ({ kind }) => kind >= recording.load.kinds.length;
 const flights = [recording.flights, recording.mail].flatMap(({ data }) => {
@@ -67,7 +68,7 @@ const flights = [recording.flights, recording.mail].flatMap(({ data }) => {
     const head = numbers.next();
     flight.kind = head >> 2;
     flight.fate = head & 3;
-    if (flight.fate === 0) flight.delay = numbers.next();
+    if (flight.fate === 0 || flight.fate === FAILED) flight.delay = numbers.next();
     flights.push(flight);
   }
   return flights;
@@ -168,14 +169,7 @@ const moments = (() => {
     const text = shape.whole ? "the network is whole again" : `the network is cut: ${shape.text}`;
     moments.push({ at: shape.at, node: null, kind: shape.whole ? "whole" : "cut", text });
   }
-  const spoken = { suspect: "suspect", dead: "dead" };
-  for (const news of recording.news) {
-    const late = news.kind === "join" || news.kind === "refute" || news.kind === "left";
-    if (late) continue;
-    moments.push({ at: news.since, node: null, kind: spoken[news.kind] ?? "register", text: `${news.text}: the first to know` });
-    const last = news.since + news.times[news.times.length - 1];
-    moments.push({ at: last, node: null, kind: spoken[news.kind] ?? "register", text: `${news.text}: the last of ${news.heard} to know` });
-  }
+  for (const [at, kind, text] of recording.milestones) moments.push({ at, node: null, kind, text });
   if (recording.failure) {
     const { at, node, rule } = recording.failure;
     moments.push({ at, node, kind: "dead", text: `${recording.nodes[node] ?? ""} breaks the rule ${rule}` });

@@ -1,6 +1,6 @@
 // The list of moments, and the figures at the top.
 
-const MOMENT_COLORS = { crash: "dead", dead: "dead", suspect: "suspect", leave: "left", exit: "left", restart: "alive", start: "unknown", refute: "alive", unanswered: "request", cut: "cut", whole: "accent", register: "gossip" };
+const MOMENT_COLORS = { crash: "dead", dead: "dead", suspect: "suspect", leave: "left", exit: "left", restart: "alive", start: "unknown", refute: "alive", unanswered: "request", cut: "cut", whole: "accent", links: "faint", register: "gossip" };
 const LISTED_MAX = 600;
 
 const list = {
@@ -21,7 +21,7 @@ const list = {
       body.append(row);
       return row;
     });
-    const hidden = told.length - this.rows.length + recording.momentsSeen - recording.moments.length;
+    const hidden = told.length - this.rows.length + recording.momentsOmitted;
     if (hidden > 0) body.append(element("tr", {}, element("td", {}), element("td", {}, `and ${grouped(hidden)} more`)));
   },
   mark() {

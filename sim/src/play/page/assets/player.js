@@ -14,7 +14,7 @@ const player = {
     const used = kinds.filter((_, place) => flights.some((flight) => flight.kind === place));
     document.getElementById("kinds").replaceChildren(
       ...used.map((kind) => element("span", {}, element("i", { className: "line", style: `background:var(--${kind.replace(" ", "-")})` }), kind)),
-      element("span", {}, element("i", { className: "mark" }, "×"), "lost or cut"));
+      element("span", {}, element("i", { className: "mark" }, "×"), "lost, cut or failed"));
   },
 
   draw() {
@@ -92,7 +92,7 @@ const player = {
     const flying = [];
     for (; first < flights.length && flights[first].at <= state.time; first++) {
       const flight = flights[first];
-      const length = Math.max(air, flight.delay);
+      const length = flight.fate ? air : Math.max(air, flight.delay);
       if (state.time - flight.at < length) flying.push([flight, (state.time - flight.at) / length]);
     }
     const step = Math.max(1, flying.length / FLYING_MAX);

@@ -36,15 +36,23 @@ const side = {
   // What its program said to others and was told, and what became of it, the last first.
   mail(node) {
     const listed = [];
-    for (let place = lowerBound(flights, state.time + 1) - 1; place >= 0 && listed.length < MAIL_LISTED; place--) {
+    let earlier = 0;
+    for (let place = lowerBound(flights, state.time + 1) - 1; place >= 0; place--) {
       const flight = flights[place];
       if (!isMail(flight) || (flight.from !== node && flight.to !== node)) continue;
-      const way = flight.from === node ? `to ${recording.nodes[flight.to]}` : `from ${recording.nodes[flight.from]}`;
-      const fate = flight.fate ? "lost" : flight.at + flight.delay > state.time ? "on its way" : `after ${seconds(flight.delay)}`;
-      const color = element("i", { style: `background:var(--${kinds[flight.kind]})` });
-      listed.push(element("li", {}, color, `${seconds(flight.at)} ${kinds[flight.kind]} ${way}: ${fate}`));
+      if (listed.length < MAIL_LISTED) listed.push(this.line(flight, node));
+      else earlier++;
     }
+    if (earlier) listed.push(element("li", {}, `and ${grouped(earlier)} earlier`));
     return listed.length ? [element("p", {}, "Its messages, the last first:", element("ul", { className: "mail" }, ...listed))] : [];
+  },
+
+  line({ at, from, to, kind, fate, delay }, node) {
+    const receiver = to === node ? " to itself" : to < count ? ` to ${recording.nodes[to]}` : "";
+    const way = from === node ? receiver : ` from ${recording.nodes[from]}`;
+    const outcome = fate === FAILED ? `the call fails after ${seconds(delay)}`
+      : fate ? "never arrives" : at + delay > state.time ? "on its way" : `after ${seconds(delay)}`;
+    return element("li", {}, element("i", { style: `background:var(--${kinds[kind]})` }), `${seconds(at)} ${kinds[kind]}${way}: ${outcome}`);
   },
 };
 
