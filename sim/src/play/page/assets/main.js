@@ -21,11 +21,16 @@ const state = {
     list.mark();
     this.tell();
   },
-  // Goes to a moment and looks at its node.
+  // Pauses at a moment.
   stop(moment) {
     this.play(false);
-    if (moment.node !== null && moment.node !== undefined) this.select(moment.node);
     this.go(moment.at);
+  },
+  // Shows a moment and its node in the player.
+  show(moment) {
+    if (moment.node !== null && moment.node !== undefined) this.select(moment.node);
+    this.stop(moment);
+    document.getElementById("player").scrollIntoView();
   },
   select(node) {
     this.node = node;
@@ -70,6 +75,8 @@ function wire() {
   by("node").onchange = (event) => state.select(event.target.value === "" ? null : Number(event.target.value));
   by("through").onchange = (event) => { state.through = event.target.checked; player.draw(); };
   addEventListener("keydown", onKey);
+  // Otherwise space would press the last button again that the pointer has clicked.
+  addEventListener("click", (event) => { if (event.detail > 0) event.target.closest("button")?.blur(); });
   let width = innerWidth;
   addEventListener("resize", () => { if (innerWidth !== width) { width = innerWidth; redraw(); } });
   theme.listeners.push(redraw);
@@ -77,23 +84,27 @@ function wire() {
 }
 
 function onKey(event) {
-  const busy = event.target.closest("input, select, button");
-  if (event.ctrlKey || event.metaKey || event.altKey || (busy && (event.key === " " || event.key.startsWith("Arrow")))) return;
+  // A menu needs its arrow keys and space, and a button or a checkbox needs space.
+  const isTaken = event.key === " " ? event.target.closest("select, button, [type=checkbox]") : event.key.startsWith("Arrow") && event.target.closest("select");
+  if (event.ctrlKey || event.metaKey || event.altKey || isTaken) return;
   const span = timeline.to - timeline.from;
-  const neighbour = (by) => {
-    const { rows } = timeline;
-    const row = state.node === null ? (by > 0 ? -1 : rows.length) : rows.indexOf(state.node);
-    state.select(rows[clamp(row + by, 0, rows.length - 1)]);
-  };
   const onTimeline = document.activeElement === timeline.canvas;
+  const neighbour = (by) => {
+    const rows = onTimeline ? timeline.rows : [...recording.nodes.keys()];
+    const row = state.node === null ? (by > 0 ? -1 : rows.length) : rows.indexOf(state.node);
+    state.select(rows[clamp(row + by, 0, rows.length - 1)] ?? null);
+  };
+  // Elsewhere, up and down scroll the page.
+  const { top, bottom } = document.getElementById("player").getBoundingClientRect();
+  const choosesNode = onTimeline || (top < innerHeight && bottom > 0);
   const actions = {
     " ": () => state.play(!state.playing),
     ",": () => list.step(-1),
     ".": () => list.step(1),
     ArrowLeft: () => state.go(state.time - span / (event.shiftKey ? 20 : 200)),
     ArrowRight: () => state.go(state.time + span / (event.shiftKey ? 20 : 200)),
-    ArrowUp: onTimeline && (() => neighbour(-1)),
-    ArrowDown: onTimeline && (() => neighbour(1)),
+    ArrowUp: choosesNode && (() => neighbour(-1)),
+    ArrowDown: choosesNode && (() => neighbour(1)),
     "+": () => timeline.scale(0.5),
     "-": () => timeline.scale(2),
     0: () => timeline.zoom(0, end),

@@ -1,12 +1,12 @@
 // The list of moments, and the figures at the top.
 
 const MOMENT_COLORS = { crash: "dead", dead: "dead", suspect: "suspect", leave: "left", exit: "left", restart: "alive", start: "unknown", refute: "alive", unanswered: "request", cut: "cut", whole: "accent", links: "faint", register: "gossip" };
+// Rows of the table at first, and for each click.
 const LISTED_MAX = 600;
 
 const list = {
   rows: [],
   start() {
-    const body = document.querySelector("#moments tbody");
     const starts = moments.filter(({ kind }) => kind === "start");
     // Many starts are one line: they say nothing one by one.
     const told = starts.length > 12 ? moments.filter(({ kind }) => kind !== "start") : moments;
@@ -14,15 +14,26 @@ const list = {
       told.unshift({ at: starts[0].at, kind: "start", text: `${starts.length} nodes start, the last at ${seconds(starts[starts.length - 1].at)}` });
     }
     this.told = told;
-    this.rows = told.slice(0, LISTED_MAX).map((moment) => {
-      const button = element("button", { type: "button", onclick: () => state.stop(moment) }, seconds(moment.at));
+    this.extend();
+  },
+  // Lists further moments. The last row counts the rest.
+  extend() {
+    const body = document.querySelector("#moments tbody");
+    this.rest?.remove();
+    for (const moment of this.told.slice(this.rows.length, this.rows.length + LISTED_MAX)) {
+      const button = element("button", { type: "button", onclick: () => state.show(moment) }, seconds(moment.at));
       const color = element("i", { style: `background:var(--${MOMENT_COLORS[moment.kind]})` });
       const row = element("tr", {}, element("td", {}, button), element("td", {}, color, moment.text));
       body.append(row);
-      return row;
-    });
-    const hidden = told.length - this.rows.length + recording.momentsOmitted;
-    if (hidden > 0) body.append(element("tr", {}, element("td", {}), element("td", {}, `and ${grouped(hidden)} more`)));
+      this.rows.push(row);
+    }
+    const unlisted = this.told.length - this.rows.length;
+    if (unlisted + recording.momentsOmitted === 0) return;
+    const more = unlisted
+      ? element("button", { type: "button", onclick: () => this.extend() }, `and ${grouped(unlisted + recording.momentsOmitted)} more: show the next ones`)
+      : `and ${grouped(recording.momentsOmitted)} more, for which this page has no room`;
+    this.rest = element("tr", {}, element("td", {}), element("td", {}, more));
+    body.append(this.rest);
   },
   mark() {
     const place = this.told.findLastIndex(({ at }) => at <= state.time);
