@@ -31,6 +31,8 @@ pub(crate) fn state(site: &Site, known: Option<u64>, after: u64) -> Value {
         let stats = node.stats();
         json!({
             "name": node.local().name().as_str(),
+            // A restarted node counts from zero again, so the page compares counters only within one epoch.
+            "epoch": u64::from(node.local().epoch()),
             // Both counters only grow, so the sum is different after each change.
             "version": node.version().saturating_add(removals),
             "channels_version": node.channels_version(),
