@@ -66,7 +66,7 @@ jobs:
       - uses: actions/checkout@v7
       - uses: actions/setup-node@v7
         with:
-          node-version: 26 # for pyright
+          node-version: 26 # for pyright, and the tests of the web pages
       - uses: mamba-org/setup-micromamba@v3
         with:
           init-shell: none
