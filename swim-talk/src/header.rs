@@ -131,7 +131,7 @@ pub(crate) enum Header {
     /// The sender could not send these broadcasts to the receiver, and no longer stores them.
     Discarded { origin: Origin, first: u64, last: u64 },
     /// The sender has given up messages to leave. The body has their gaps, each with the number of its packet. Travels by datagram.
-    Farewell { id: u64, run: u64 },
+    Farewell { id: u64, session: (u64, u64) },
     /// Tests whether the receiver is too busy for a handshake. Travels by datagram.
     Echo { is_response: bool },
 }

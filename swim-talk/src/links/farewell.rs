@@ -11,7 +11,8 @@ use swim_core::MemberId;
 use super::Links;
 use super::budget::Budget;
 use super::lanes::{Lane, LaneKey};
-use super::session::Outbound;
+use super::peers::Peer;
+use super::session::{Arrived, Outbound};
 use super::transport::Transport;
 use crate::header::Header;
 use crate::payload::{Payload, Received};
@@ -28,8 +29,10 @@ impl<T: Transport> Links<T> {
         self.peers.iter().filter(|(_, peer)| peer.gone.is_none()).map(|(member, _)| member).collect()
     }
 
-    pub(crate) fn own_run(&self) -> u64 {
-        self.peers.own_run()
+    /// Returns what identifies the session with a receiver: the run of the own end, and the counter of the other one, or 0.
+    pub(crate) fn name_of_session(&self, to: MemberId) -> (u64, u64) {
+        let Some(Peer { session, .. }) = self.peers.get(to) else { return (0, 0) };
+        (session.own().run, session.peer().map_or(0, |end| end.counter))
     }
 
     /// Removes the messages without a response, and their gaps, that have not left this member completely.
@@ -66,10 +69,11 @@ impl<T: Transport> Links<T> {
 
 /// The receiver's side.
 impl<T: Transport> Links<T> {
-    /// Handles the body of a [`Header::Farewell`]of the process with this run.
-    pub(crate) fn on_farewell(&mut self, from: MemberId, run: u64, mut body: &[u8]) {
+    /// Handles the body of a [`Header::Farewell`]about the [named](Self::name_of_session) session.
+    pub(crate) fn on_farewell(&mut self, from: MemberId, (run, counter): (u64, u64), mut body: &[u8]) {
         // The leave may have overtaken it, and ended the session.
-        let arrived = self.peers.arrived(from).filter(|it| it.run == run).map_or(0, |it| it.packets);
+        let is_named = |it: &Arrived| it.run == run && (counter == 0 || it.counter == counter);
+        let arrived = self.peers.arrived(from).find(is_named).map_or(0, |it| it.packets);
         while let Ok(((packet, gap), rest)) = postcard::take_from_bytes::<(u64, &[u8])>(body) {
             body = rest;
             if packet < arrived {

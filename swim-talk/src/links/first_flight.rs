@@ -46,7 +46,7 @@ impl Flight {
     }
 }
 
-/// The last end of each member whose session this process has given up, the oldest first, with what had arrived in that session.
+/// The last end of each member whose session this process has given up, the oldest first, with what had arrived in the last session that brought anything.
 #[derive(Default)]
 #[cfg_attr(test, derive(Clone, Hash))]
 pub(super) struct Forgotten(VecDeque<(MemberId, SessionEnd, Option<Arrived>)>);
@@ -54,6 +54,7 @@ pub(super) struct Forgotten(VecDeque<(MemberId, SessionEnd, Option<Arrived>)>);
 impl Forgotten {
     pub(super) fn add(&mut self, member: MemberId, end: Option<SessionEnd>, arrived: Option<Arrived>) {
         let Some(end) = end else { return };
+        let arrived = arrived.or_else(|| self.arrived(member));
         self.0.retain(|&(other, ..)| other != member);
         if self.0.len() == FORGOTTEN_MAX {
             self.0.pop_front();

@@ -116,15 +116,10 @@ impl Peers {
         self.get(member).is_some_and(|peer| peer.gone.is_some())
     }
 
-    /// Returns what has arrived in the last session with a member, even if that rests or has ended.
-    pub(super) fn arrived(&self, member: MemberId) -> Option<Arrived> {
+    /// Returns what has arrived in the present session with a member, and in the one before.
+    pub(super) fn arrived(&self, member: MemberId) -> impl Iterator<Item = Arrived> {
         let session = self.get(member).map(|peer| &peer.session).or_else(|| self.resting.get(&member));
-        session.and_then(Session::arrived).or_else(|| self.forgotten.arrived(member))
-    }
-
-    /// Returns the run in the ends of this process; 0 before its first session.
-    pub(super) fn own_run(&self) -> u64 {
-        self.last_end.map_or(0, |end| end.run)
+        session.and_then(Session::arrived).into_iter().chain(self.forgotten.arrived(member))
     }
 
     /// Returns the peer of a member, with its resting session or a new one.
@@ -366,7 +361,9 @@ impl<T: Transport> Links<T> {
         let gone = peer.gone;
         let unacked: Vec<Queued> =
             Lane::ALL.into_iter().flat_map(|lane| peer.session.outbound(lane).messages()).cloned().collect();
-        let mut lost = self.drop_messages(member, unacked);
+        // A farewell has named them, and only its receiver knows which have arrived.
+        let is_reported = peer.session.outbound(Lane::Bulk).is_given_up;
+        let mut lost = self.drop_messages(member, unacked, is_reported);
         for lane in Lane::ALL {
             if gone.is_some() {
                 self.drop_queue((member, lane));
@@ -393,14 +390,14 @@ impl<T: Transport> Links<T> {
 
     fn drop_queue(&mut self, key: LaneKey) {
         let queued = self.lanes.take_all(key);
-        self.drop_messages(key.0, queued);
+        self.drop_messages(key.0, queued, false);
         if let Some(lane) = self.lanes.get_mut(key) {
             lane.need = Need::Nothing;
         }
     }
 
-    /// Gives up messages, and returns their numbers. A process that still runs will learn of those without a response.
-    fn drop_messages(&mut self, member: MemberId, messages: Vec<Queued>) -> Tally {
+    /// Gives up messages, and returns their numbers. A process that still runs will learn of those without a response, unless it has.
+    fn drop_messages(&mut self, member: MemberId, messages: Vec<Queued>, is_reported: bool) -> Tally {
         let mut lost = Tally::default();
         messages.iter().for_each(|message| lost.add(message));
         let Some(peer) = self.peers.get(member) else { return lost };
@@ -410,7 +407,7 @@ impl<T: Transport> Links<T> {
         }
         let dropped: Vec<Payload> =
             messages.into_iter().filter(|it| it.budget == Budget::Streams).map(|it| it.payload).collect();
-        if let Some(epoch) = epoch.filter(|_| !dropped.is_empty()) {
+        if let Some(epoch) = epoch.filter(|_| !dropped.is_empty() && !is_reported) {
             self.events.push_back(LinkEvent::Dropped(member, epoch, dropped));
         }
         lost

@@ -67,11 +67,14 @@ pub(super) enum Meeting {
     Unordered,
 }
 
-/// How many packets with messages have come from a process.
+/// How many packets with messages have come in a session.
 #[derive(Clone, Copy)]
 #[cfg_attr(test, derive(Hash))]
 pub(super) struct Arrived {
+    /// Of the peer's end.
     pub(super) run: u64,
+    /// Of the own end.
+    pub(super) counter: u64,
     pub(super) packets: u64,
 }
 
@@ -109,9 +112,10 @@ impl Session {
         self.peer.map(|(end, _)| end)
     }
 
-    /// Returns `None` before the first greeting.
+    /// Returns `None` before the first packet.
     pub(super) fn arrived(&self) -> Option<Arrived> {
-        Some(Arrived { run: self.peer()?.run, packets: self.inbound(Lane::Bulk).next() })
+        let packets = self.inbound(Lane::Bulk).next();
+        Some(Arrived { run: self.peer()?.run, counter: self.own.counter, packets }).filter(|_| packets > 0)
     }
 
     /// Judges the end of a peer in this epoch. `is_linked` is set if the present peer has an open link.

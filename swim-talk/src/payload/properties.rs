@@ -85,7 +85,7 @@ fn headers(topic: u64, call: u32, large: u64, small: u8, flag: bool) -> [Header;
         Header::Decline { topic },
         Header::WantLink { lane: small },
         Header::Discarded { origin, first: large, last: large },
-        Header::Farewell { id: large, run: large },
+        Header::Farewell { id: large, session: (large, large) },
         Header::Echo { is_response: flag },
     ]
 }

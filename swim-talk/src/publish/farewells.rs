@@ -32,7 +32,7 @@ impl Farewells {
             while let Some(entry) = entries.next_if(|entry| body.len() + entry.len() <= room) {
                 body.extend(entry);
             }
-            let header = Header::Farewell { id: cx.node.random(), run: cx.links.own_run() };
+            let header = Header::Farewell { id: cx.node.random(), session: cx.links.name_of_session(to) };
             self.unsent.push((to, Payload::new(header, body.into()).encode(), 0));
         }
     }
@@ -51,12 +51,19 @@ impl Publisher {
         }
     }
 
-    pub(crate) fn on_farewell(&mut self, cx: &mut Context, from: MemberId, id: u64, run: u64, body: &[u8]) {
+    pub(crate) fn on_farewell(
+        &mut self,
+        cx: &mut Context,
+        from: MemberId,
+        id: u64,
+        session: (u64, u64),
+        body: &[u8],
+    ) {
         let seen = &mut self.farewells.seen;
         if !seen.contains(&id) {
             seen.truncate(SEEN_MAX - 1);
             seen.push_front(id);
-            cx.links.on_farewell(from, run, body);
+            cx.links.on_farewell(from, session, body);
         }
     }
 }

@@ -354,8 +354,8 @@ impl Machine for Talk {
                 Some(received @ Received { header: Header::Frontier { .. }, .. }) => {
                     self.broadcasts.on_datagram(&mut self.cx, &received);
                 }
-                Some(Received { header: Header::Farewell { id, run }, body, .. }) => {
-                    self.publisher.on_farewell(&mut self.cx, from, id, run, &body);
+                Some(Received { header: Header::Farewell { id, session }, body, .. }) => {
+                    self.publisher.on_farewell(&mut self.cx, from, id, session, &body);
                 }
                 Some(Received { header: Header::Echo { is_response: true }, .. }) => {
                     self.cx.links.on_responsive(now, from);

@@ -40,7 +40,7 @@ const LAYOUTS: [&str; 31] = [
     "t",           // Decline
     "g",           // WantLink
     "menn",        // Discarded
-    "nnff",        // Farewell
+    "nnnff",       // Farewell
     "b",           // Echo
 ];
 const GAP: u8 = 6;

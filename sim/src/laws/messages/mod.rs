@@ -350,7 +350,7 @@ fn laws() -> Vec<MessageLaw> {
         law("leave", with_memory(calls::leave), FAULTS, &[SlowLink, FullQueue, SenderGone, ShortTimeout]),
         law("free", with_memory(queues::free), FAULTS, &[SlowLink]),
         law("begun", with_memory(queues::begun), DISCONNECTS,
-            &[Cut, Crash, Leave, SenderGone, ShortTimeout]),
+            &[Cut, Loss, Crash, Leave, SenderGone, ShortTimeout]),
         law("share", with_memory(queues::share), FAULTS,
             &[Leave, SlowReader, Dropping, SpeedChange, DeadLink]),
         law("store", with_memory(stores::store), &[], &[StoreLimit]),

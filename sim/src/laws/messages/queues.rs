@@ -13,7 +13,7 @@ use super::{Asked, DISCONNECTS, Ended, Exemption, LINGERING, MemberRun, MessageS
 const KNOWN_AFTER: Duration = Duration::from_secs(3);
 /// Time for which a call may wait beside a free member: for a connection, and for a busy member to return it.
 const WAIT_MAX: Duration = Duration::from_millis(500);
-/// Time without a connection after which a request that was sent counts as lost.
+/// Time without a connection after which a request that was sent counts as lost. Lost packets can delay a handshake for so long.
 const UNREACHABLE_MAX: Duration = Duration::from_secs(3);
 
 #[derive(Default)]
@@ -99,7 +99,8 @@ pub(super) fn begun(
                 // Its own calls end with it.
                 Some(Exemption::SenderGone)
             } else if step.now.since(start) >= UNREACHABLE_MAX
-                && let Some(cut) = step.fault_among(&[Exemption::Cut], parties(step.by, &asked), start)
+                && let Some(cut) =
+                    step.fault_among(&[Exemption::Cut, Exemption::Loss], parties(step.by, &asked), start)
             {
                 Some(cut)
             } else {

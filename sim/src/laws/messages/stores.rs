@@ -202,18 +202,20 @@ pub(super) struct Turns(BTreeMap<MemberRun, Reader>);
 struct Reader {
     copies: BTreeMap<u32, Option<Position>>,
     reads: usize,
+    /// The owners whose values it has.
+    known: BTreeSet<u32>,
     /// Owners with unread changes, and the number of reads before the first of them.
     unread: BTreeMap<u32, usize>,
 }
 
 /// A slow reader gets the latest values of each member, within as many reads as there are owners.
 pub(super) fn turns(Turns(readers): &mut Turns, step: &MessageStep<'_>) -> Result<(), String> {
-    let Reader { copies, reads, unread } = readers.entry(step.by).or_default();
+    let Reader { copies, reads, known, unread } = readers.entry(step.by).or_default();
     match *step.note {
         Note::Copied { of, version, .. } => {
             copies.insert(of, version);
-            // A watch begins with the owners that have values, and may have begun at any time before its first read.
-            if version.is_some() || *reads > 0 {
+            // Values that come and go between two reads leave nothing to read.
+            if version.is_some() || known.contains(&of) {
                 unread.entry(of).or_insert(*reads);
             } else {
                 unread.remove(&of);
@@ -225,6 +227,7 @@ pub(super) fn turns(Turns(readers): &mut Turns, step: &MessageStep<'_>) -> Resul
             })?;
             *reads += 1;
             unread.remove(&of);
+            let _has_changed = if version.is_some() { known.insert(of) } else { known.remove(&of) };
             if let Some((of, since)) = unread.iter().find(|&(_, since)| *reads - since >= copies.len()) {
                 return Err(format!("has read {} changes, and not yet that of n{of}", *reads - since));
             }
