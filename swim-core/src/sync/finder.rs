@@ -103,11 +103,12 @@ impl Sync {
     }
 
     fn ask(&mut self, cx: &mut Context, member: Recipient) {
-        let seed = member.addr.clone();
+        let (seed, is_known) = (member.addr.clone(), cx.table.is_at(member.id, &member.addr));
         ask_for_table(cx, seed.clone());
         self.finder =
             Finder { asked: Some((member, cx.now)), attempts: self.finder.attempts.saturating_add(1) };
-        if self.finder.lacks_streams() {
+        // The source of a datagram may be forged, and has got its ack already.
+        if self.finder.lacks_streams() && is_known {
             self.ping_seed(cx, seed);
         }
     }
