@@ -13,7 +13,7 @@ use crate::context::{Context, Lifecycle};
 use crate::machine::Instant;
 use crate::sync::Sync;
 use crate::sync::join_status::{JoinStatus, is_seed_responding};
-use crate::sync::search::{ask_for_table, is_restoring};
+use crate::sync::search::{ask_for_table, awaited_attempts, is_restoring};
 use crate::transport::Recipient;
 
 /// Attempts without a table after which the node also joins by datagrams. A lost packet delays a stream for no longer than these take.
@@ -69,7 +69,14 @@ impl Sync {
         let may_be_first = self.first_join.may_be_first();
         let is_own_member = has_joined_here && may_be_first && self.finder.addr().is_none();
 
-        if is_own_member || is_restoring(cx) || self.finder.is_awaited(cx) || is_seed_responding(cx) {
+        // One that has just joined here knows less than a seed that has yet to respond.
+        let is_early = has_joined_here && awaited_attempts(cx).next().is_some();
+        if is_own_member
+            || is_early
+            || is_restoring(cx)
+            || self.finder.is_awaited(cx)
+            || is_seed_responding(cx)
+        {
             return;
         }
         let known = cx.table.find_id(member).filter(|_| cx.is_live(member));

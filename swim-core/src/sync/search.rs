@@ -317,7 +317,7 @@ fn awaits_local_seed(cx: &Context) -> bool {
 
 /// Returns the addresses of the attempts to join that may still succeed soon. One without a response so far has the time at which
 /// its host counts as down.
-fn awaited_attempts(cx: &Context) -> impl Iterator<Item = (&Addr, Option<Instant>)> {
+pub(super) fn awaited_attempts(cx: &Context) -> impl Iterator<Item = (&Addr, Option<Instant>)> {
     cx.exchanges.iter().filter_map(|exchange| {
         let Some(Purpose::Join { seed, attempt }) = exchange.phase.purpose() else { return None };
         let (Attempt::Round { since } | Attempt::Search { since }) = *attempt;

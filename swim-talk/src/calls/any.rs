@@ -205,6 +205,11 @@ impl Calls {
             firsts.extend(self.next_unbound(cx.now, group).map(|first| Reverse((first, group))));
         }
         while let Some((member, topic)) = self.offers.pop() {
+            // An offer can overtake the long response that has freed its slot. A call that waits uses it a moment later.
+            let is_early = self.balance.slots_mut(topic, member).is_some_and(|slots| !slots.has_room(cx.now));
+            if is_early && !self.table.index.unbound.is_empty() {
+                continue;
+            }
             // If it is lost, the offer expires.
             let _sent = cx.send(member, Lane::Quick, Payload::new(Header::Decline { topic }, Bytes::new()));
         }

@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 pub use self::facts::Facts;
-use crate::history::{Flush, Inbox, Message, Place, Process};
+use crate::history::{Flush, Inbox, Message, Place, Process, Write};
 use crate::plan::{How, Step, is_many};
 
 macro_rules! laws {
@@ -158,7 +158,7 @@ fn judge_flushes(facts: &Facts<'_>, verdict: &mut Verdict) {
         };
         if must_succeed(facts, flush) {
             verdict.demand(Law::Flushed, result.is_ok(), violation);
-        } else if has_no_data(facts, flush.process) {
+        } else if has_no_data(facts, flush.process) && !may_hold_write(facts, flush) {
             // Manual: "It also waits for messages that it forwards."
             // Manual: "The member flushes for up to 8 s, but gives up after 4 s without progress."
             let has_timed_out = at - flush.began >= flush.timeout.min(4.0) - 0.001;
@@ -171,6 +171,13 @@ fn judge_flushes(facts: &Facts<'_>, verdict: &mut Verdict) {
 fn has_no_data(facts: &Facts<'_>, process: usize) -> bool {
     let mut steps = facts.member(facts.name(process)).steps.iter();
     steps.all(|step| matches!(step, Step::Sleep(_) | Step::Joined | Step::Subscribe(_) | Step::Flush(_)))
+}
+
+/// Returns whether a leave may have a write of another member that it cannot hand on.
+fn may_hold_write(facts: &Facts<'_>, flush: &Flush) -> bool {
+    // Manual: "so a member that is cut off just after any such write gets `false`"
+    let is_held = |write: &Write| matches!(write.place, Place::Channel(_)) && write.at <= flush.began;
+    flush.is_leave && !facts.is_calm() && facts.history.writes.iter().any(is_held)
 }
 
 fn must_succeed(facts: &Facts<'_>, flush: &Flush) -> bool {
@@ -199,7 +206,10 @@ fn must_succeed(facts: &Facts<'_>, flush: &Flush) -> bool {
     // Manual: "or no receiver for a message sent before the join"
     let mut early =
         history.messages.iter().filter(|message| message.process == flush.process && message.is_joining);
-    if early.any(|message| matches!(&message.how, Some(How::Tell(to)) if !is_many(to.as_ref()))) {
+    let has_inbox = |message: &Message| {
+        history.inboxes.iter().any(|it| it.options().covers(&message.topic) && it.opened <= message.began)
+    };
+    if early.any(|it| matches!(&it.how, Some(How::Tell(to)) if !is_many(to.as_ref()) || !has_inbox(it))) {
         return false;
     }
     // Manual: "`flush` of a write or broadcast from this state | fails | succeeds | fails"
