@@ -7,8 +7,8 @@
 //! use std::error::Error;
 //! use std::time::Duration;
 //!
+//! use adapter_smol::Addr;
 //! use adapter_smol::server::{Client, Json, Options, Peer, serve};
-//! use swim_core::Addr;
 //!
 //! /// Adds the numbers that a client sends, until it has sent nothing for a minute.
 //! async fn sum(mut peer: Peer) -> Result<(), Box<dyn Error + Send + Sync>> {

@@ -124,7 +124,7 @@ impl fmt::Display for FlushError {
                 let lost = Messages(self.members.iter().map(|member| member.lost).sum());
                 write!(
                     f,
-                    "more time does not help for {lost}, which no later flush reports; the log names the cause"
+                    "this member has given up {lost}, which no later flush reports; the log names the cause"
                 )
             }
             None => f.write_str("check the receivers, allow more time, or send more slowly"),

@@ -364,6 +364,35 @@ fn the_last_tag_precedes_the_leave_at_a_member_that_cannot_reach_its_owner() {
 }
 
 #[test]
+fn a_tag_that_is_set_before_the_join_arrives_or_fails_the_leave() {
+    for is_seed_up in [true, false] {
+        for_each_seed(|mut cluster| {
+            set_seeds(&mut cluster, &["monitor"]);
+            let (is_seen, result) = (kept::<Cell<bool>>(), kept::<Cell<_>>());
+            let monitor = cluster.spawn_with_events("monitor", move |_cluster, mut events| async move {
+                while let Some(event) = events.next().await {
+                    is_seen.update(|it| {
+                        it || matches!(event.fact, Fact::Updated { key, .. } if &*key == "result")
+                    });
+                }
+                Ok(())
+            });
+            cluster.run_for(secs(2));
+            if !is_seed_up {
+                cluster.crash(monitor);
+            }
+            cluster.spawn("job", move |cluster| async move {
+                cluster.set("result", "done")?;
+                result.set(Some(cluster.leave().await));
+                Ok(())
+            });
+            cluster.run_for(secs(10));
+            assert_eq!((is_seen.get(), result.get()), (is_seed_up, Some(is_seed_up)));
+        });
+    }
+}
+
+#[test]
 fn each_job_runs_once_whenever_one_of_two_workers_leaves() {
     for leaves_after in (0..700).step_by(35) {
         let mut cluster = Cluster::new(u64::from(leaves_after));

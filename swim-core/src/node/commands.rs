@@ -35,6 +35,7 @@ impl Node {
         self.record(now, &JournalInput::Join(seeds));
         self.advance(now);
         if self.cx.lifecycle == Lifecycle::Running {
+            self.recent_tags.on_join(&self.cx);
             self.sync.start_joining(&mut self.cx, seeds);
         }
     }
@@ -100,7 +101,7 @@ impl Node {
     /// Leaves like [`leave`](Self::leave), but waits for this time until another member has its writes to state channels.
     /// It shortens a wait that has begun.
     pub fn leave_within(&mut self, now: Instant, time: Duration) {
-        let has_writes = self.unconfirmed_channels() > 0 || self.recent_tags.need_gossip(&self.cx);
+        let has_writes = self.unconfirmed_channels() > 0 || self.spreads_tags();
         if !has_writes && !self.is_handing_off() && !self.must_find_cluster() {
             return self.leave(now);
         }

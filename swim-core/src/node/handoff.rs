@@ -134,7 +134,7 @@ impl Node {
     pub(super) fn continue_handoff(&mut self) {
         let Some(until) = self.handoff_deadline() else { return };
         let has_unconfirmed = self.channels.count_unconfirmed() > 0;
-        let spreads_tags = !has_unconfirmed && self.recent_tags.need_gossip(&self.cx);
+        let spreads_tags = !has_unconfirmed && self.spreads_tags();
         if self.cx.now < until && (spreads_tags || self.must_find_cluster()) {
             // No input shows that gossip or a silent seed has had its time.
             let review_at = self.cx.now + self.cx.config.gossip_interval / 4;
@@ -155,6 +155,12 @@ impl Node {
     /// Returns whether this node holds recent writes, and the members that it knows may all be about to leave, too.
     pub(super) fn must_find_cluster(&self) -> bool {
         self.channels.has_custody(&self.cx) && self.sync.is_searching(&self.cx)
+    }
+
+    /// Returns whether the announcement would overtake recent tags, or reach no member that is about to learn of them.
+    pub(super) fn spreads_tags(&self) -> bool {
+        self.recent_tags.need_gossip(&self.cx)
+            || matches!(self.receivers(), Receivers::Awaited(_)) && self.recent_tags.has_news(&self.cx)
     }
 
     pub(super) fn receivers(&self) -> Receivers {
@@ -182,6 +188,12 @@ impl Node {
     pub(super) fn handoff_warning(&self) -> Option<String> {
         if self.handoff == Handoff::Ended(End::TagsCutShort) {
             return Some("left before its last tags had spread: allow more time".into());
+        }
+        if self.handoff == Handoff::Ended(End::Arrived)
+            && matches!(self.join_status(), JoinStatus::Failed(_))
+            && self.recent_tags.has_news(&self.cx)
+        {
+            return Some(format!("left before any member had its last tags: {}", self.join_error()));
         }
         let may_be_missed = !self.cx.table.others().is_empty() || self.contact() == Contact::CutOff;
         if self.handoff == Handoff::Ended(End::Arrived)

@@ -28,6 +28,8 @@ pub(super) struct RecentTags {
     settling: (u64, Duration),
     /// The last write, and when it will have had its time.
     last: Option<(Instant, Duration)>,
+    /// The stamp at the first request to join. Later tags are news of the program, and not only its settings.
+    configured: Option<u64>,
     /// Time at which this node has learnt that its last run had another address.
     moved_at: Option<Instant>,
 }
@@ -47,6 +49,15 @@ impl RecentTags {
 
     pub(super) fn on_moved(&mut self, now: Instant) {
         self.moved_at.get_or_insert(now);
+    }
+
+    pub(super) fn on_join(&mut self, cx: &Context) {
+        self.configured.get_or_insert(cx.stamp);
+    }
+
+    /// Returns whether one was set after the request to join.
+    pub(super) fn has_news(&self, cx: &Context) -> bool {
+        self.configured.is_some_and(|configured| self.iter(cx).any(|tag| tag.stamp > configured))
     }
 
     fn have_settled(&self, cx: &Context) -> bool {

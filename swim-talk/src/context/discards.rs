@@ -85,7 +85,11 @@ impl Context {
         }
         let Some(total) = self.discards.add(self.now, (discard, member), count) else { return };
         let member = self.quoted_name(member);
-        let mut topic = |inbox| self.inboxes.get_mut(inbox).map_or_else(String::new, |inbox| inbox.name());
+        let mut topic = |inbox| {
+            self.inboxes
+                .get_mut(inbox)
+                .map_or_else(|| "a service that has ended".into(), |inbox| inbox.name())
+        };
         let what = match discard {
             Discard::Missed(inbox, _) => format!("messages of {member} to {} were lost", topic(inbox)),
             Discard::Unreadable(inbox) => format!("messages of {member} to {} cannot be read", topic(inbox)),

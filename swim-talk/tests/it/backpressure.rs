@@ -228,10 +228,7 @@ fn a_subscriber_that_drops_its_oldest_messages_gets_the_last_one_of_a_burst() {
             }
         });
         let error = flush(&mut feed.cluster, feed.nodes[0], ms(5_000)).1.unwrap_err();
-        assert!(
-            error.members[0].lost > 0 && error.to_string().contains("more time does not help"),
-            "{error}"
-        );
+        assert!(error.members[0].lost > 0 && error.to_string().contains("has given up"), "{error}");
         feed.cluster.read(feed.nodes[1]);
         let app = feed.cluster.app(feed.nodes[1]);
         assert_eq!(app.bodies().last().unwrap()[..8], (count - 1).to_be_bytes());
