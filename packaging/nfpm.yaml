@@ -16,7 +16,7 @@ description: |
   Nothing starts before there is a key. The first host makes it, the others get
   a copy:
   .
-    sudo -u swim swim keygen --suite aes-256-gcm /etc/swim/cluster.key
+    sudo -u swim swim keygen /etc/swim/cluster.key
     sudo systemctl enable --now swim
 umask: 0o022
 contents:

@@ -57,8 +57,7 @@
 //! * Tasks take no time, and a panic in a handler ends the run instead of refusing the request.
 //! * [`Handle::now`] counts from the start of the run in all members, and not from the start of each process.
 //! * The epoch rises at each restart, even if the wall clock was set back. Real members need a state file for that.
-//! * All members have one key, which authenticates but does not encrypt. They have no identities, and no initial registers except
-//!   the zone.
+//! * All members have one key. They have no identities, and no initial registers except the zone.
 //! * A member keeps its address, and resolves no host names.
 //! * Voters of locks have no file, faults of the disk spare the state file, and no host is suspended.
 //! * There is no driver. So each message is written at once instead of in a batch, the number of connections is limited only by

@@ -24,7 +24,7 @@
 //! }
 //! ```
 //!
-//! All members share one key. Create it with `swim keygen --suite aes-256-gcm cluster.key`. The first member needs no
+//! All members share one key. Create it with `swim keygen cluster.key`. The first member needs no
 //! `join`. A member leaves the cluster when its last [`Handle`] is dropped, or the process exits.
 //!
 //! # Overview

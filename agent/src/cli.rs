@@ -25,7 +25,7 @@ Examples:
   # Watch a cluster of five nodes for a few seconds
   swim demo
   # Create a key, then run two nodes with it, each in its own terminal
-  swim keygen --suite aes-256-gcm cluster.key
+  swim keygen cluster.key
   swim run --name alice --bind 127.0.0.1:7001 --key-file cluster.key
   swim run --name bob --bind 127.0.0.1:7002 --key-file cluster.key \\
       --join 127.0.0.1:7001
@@ -49,7 +49,7 @@ Examples:
 const RUN_EXAMPLES: &str = "\
 Examples:
   # Two nodes on this machine, each in its own terminal
-  swim keygen --suite aes-256-gcm cluster.key
+  swim keygen cluster.key
   swim run --name alice --bind 127.0.0.1:7001 --key-file cluster.key
   swim run --name bob --bind 127.0.0.1:7002 --key-file cluster.key \\
       --join 127.0.0.1:7001
@@ -103,17 +103,17 @@ Examples:
 const KEYGEN_EXAMPLES: &str = "\
 Examples:
   # Create the key of a new cluster; every node needs a copy of the file
-  swim keygen --suite aes-256-gcm cluster.key
+  swim keygen cluster.key
   # The same for processors without AES instructions
   swim keygen --suite chacha20-poly1305 portable.key
   # Create a key that authenticates the traffic, but does not encrypt it
-  swim keygen readable.key
+  swim keygen --suite hmac-sha256 readable.key
   # Create the key of an operator, and the identity of a member, which
   # belongs only on the host of that member
   swim keygen --operator operator.key
   swim keygen --member db-1 --signed-by operator.key db-1.id
 
-A key file contains the suite and a colon (not for hmac-sha256), 64 hexadecimal digits and a newline. Any program with \
+A key file contains the suite and a colon, 64 hexadecimal digits and a newline. Any program with \
 the key can send messages in the name of any member, unless identities are required.";
 
 const COMPLETIONS_EXAMPLES: &str = "\

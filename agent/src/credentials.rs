@@ -1,9 +1,9 @@
 //! Credentials in files, which an operator creates and copies between hosts: keys, identities and bans. `swim keygen`
 //! creates keys and identities.
 //!
-//! A key file contains 64 hexadecimal digits and a newline, with the name of the suite and a colon in front unless it
-//! is the default: `chacha20-poly1305:0123…`. White space, quotes and byte order marks are ignored. Keys of Serf are
-//! read, too.
+//! A key file contains 64 hexadecimal digits and a newline, with the name of the suite and a colon in front:
+//! `aes-256-gcm:0123…`. Digits alone mean that suite. White space, quotes and byte order marks are ignored. Keys of Serf
+//! are read, too.
 
 use std::fs;
 use std::io;
@@ -152,7 +152,7 @@ fn read_document<T: FromStr<Err = InvalidDocument>>(file: &Path, kind: &Document
 pub(crate) struct KeygenArgs {
     /// Output file, readable only by you (on Windows, by those who can read its folder); standard output if not given
     pub(crate) file: Option<PathBuf>,
-    /// Protection of frames: hmac-sha256 authenticates them, chacha20-poly1305 and aes-256-gcm also encrypt them
+    /// Protection of frames: aes-256-gcm and chacha20-poly1305 authenticate and encrypt them, hmac-sha256 only authenticates
     #[arg(long, value_name = "SUITE", default_value_t = Suite::default(), value_parser = parse_suite)]
     pub(crate) suite: Suite,
     /// Create the key with which an operator signs identities and bans; keep it off the hosts of the cluster
@@ -215,7 +215,7 @@ pub(crate) fn inform_unless_encrypting(suite: Suite) {
     if suite == Suite::HmacSha256 {
         inform(
             "this key only authenticates, so others on the network can read the traffic. Create one that also encrypts \
-             with: swim keygen --suite aes-256-gcm FILE",
+             with: swim keygen FILE",
         );
     }
 }
@@ -229,8 +229,7 @@ const KEY_FILE_MAX: usize = 1_024;
 /// Text with at least this many hexadecimal digits is probably a key, or most of one, and not the name of a file.
 const KEY_LIKE_DIGITS: usize = 48;
 
-const KEY_REMEDY: &str =
-    "Copy the file from another node, or create the first one with: swim keygen --suite aes-256-gcm FILE";
+const KEY_REMEDY: &str = "Copy the file from another node, or create the first one with: swim keygen FILE";
 
 /// A new key that has not been written yet. Its memory is overwritten on drop.
 pub(crate) struct Secret {
@@ -246,10 +245,8 @@ impl Secret {
     /// Returns the content of a key file.
     pub(crate) fn to_text(&self) -> Zeroizing<String> {
         let mut text = Zeroizing::new(String::with_capacity(FILE_MAX));
-        if self.suite != Suite::default() {
-            text.push_str(self.suite.as_str());
-            text.push(':');
-        }
+        text.push_str(self.suite.as_str());
+        text.push(':');
         for byte in self.bytes.iter() {
             for digit in [byte >> 4, byte & 15] {
                 text.extend(char::from_digit(digit.into(), 16));
@@ -305,9 +302,9 @@ fn explain_key(text: &str, error: InvalidKey) -> String {
 /// Parses a key, or explains why the text is not a key.
 pub(crate) fn read_key(text: &str) -> Result<Key, String> {
     match short_key_len(text) {
-        Some(len) => Err(format!(
-            "this key has {len} bytes, but swim needs 32; create one with: swim keygen --suite aes-256-gcm"
-        )),
+        Some(len) => {
+            Err(format!("this key has {len} bytes, but swim needs 32; create one with: swim keygen"))
+        }
         None => parse_key(text).map_err(|error| explain_key(text, error)),
     }
 }
@@ -406,7 +403,7 @@ mod tests {
             format!("\"{digits}\"\n"),
             format!("'{digits}'"),
             format!("{head}\n{tail}\n"),
-            format!("hmac-sha256: {upper}"),
+            format!("aes-256-gcm: {upper}"),
             format!("“{digits}”"),
             format!("Key of the cluster\n\n{digits}\n"),
         ];

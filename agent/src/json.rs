@@ -125,6 +125,7 @@ fn failure(reason: JoinFailure) -> &'static str {
         JoinFailure::TimedOut => "timed_out",
         JoinFailure::TooManyStreams => "too_many_streams",
         JoinFailure::NoIdentity => "no_identity",
+        JoinFailure::OtherSuite => "other_suite",
         _ => "other",
     }
 }

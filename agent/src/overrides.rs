@@ -17,7 +17,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use swim_core::{Key, Keyring, KeyringError};
+use swim_core::{Key, Keyring, KeyringError, Suite};
 use zeroize::Zeroizing;
 
 use crate::adapter::NodeAccess;
@@ -203,6 +203,13 @@ fn restore_ring(keyring: &mut Keyring, ring: &[String]) {
     }
 }
 
+/// Returns the text of an installed key. One without a suite meant HMAC-SHA256 to earlier releases, as the ring shows.
+fn with_suite_of_ring(text: &str, ring: &[String]) -> Zeroizing<String> {
+    let named = Zeroizing::new([Suite::HmacSha256.as_str(), text].join(":"));
+    let is_meant = read_key(&named).is_ok_and(|key| ring.contains(&key.fingerprint().to_string()));
+    if is_meant { named } else { Zeroizing::new(text.into()) }
+}
+
 /// Returns the fingerprints of the keys in the settings, and the changes by commands.
 fn read_keys(file: &Path) -> Result<Option<(Vec<String>, KeyChanges)>, Problem> {
     let text = match files::read(file, KEYS_MAX) {
@@ -224,7 +231,7 @@ fn read_keys(file: &Path) -> Result<Option<(Vec<String>, KeyChanges)>, Problem> 
         match kind {
             "settings" => settings = fingerprints(),
             "ring" => changes.ring = fingerprints(),
-            "key" => changes.installed.push(Zeroizing::new(rest.into())),
+            "key" => changes.installed.push(with_suite_of_ring(rest, &changes.ring)),
             _ => {}
         }
     }

@@ -12,7 +12,7 @@ folder=$(mktemp -d)
 export XDG_RUNTIME_DIR=$folder
 trap 'kill $(jobs -p); wait; rm -r "$folder"' EXIT
 
-"$swim" keygen --suite aes-256-gcm "$folder/key"
+"$swim" keygen "$folder/key"
 for number in 1 2 3; do
     "$swim" run --cluster shop --name "db-$number" --bind "127.0.0.$number:7946" --join 127.0.0.1:7946 --key-file "$folder/key" \
         --set role=db --set service/postgres=5432 --http "127.0.0.$number:7980" >/dev/null &

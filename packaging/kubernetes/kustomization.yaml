@@ -2,7 +2,7 @@
 #
 #   docker build -f packaging/Dockerfile -t registry.example.org/swim:0.11.0 .
 #   docker push registry.example.org/swim:0.11.0
-#   swim keygen --suite aes-256-gcm packaging/kubernetes/cluster.key
+#   swim keygen packaging/kubernetes/cluster.key
 #   kubectl apply -k packaging/kubernetes
 #
 # Do not simply replace cluster.key: new pods could not talk to the old ones. docs/guides/keys.md has the three rollouts.

@@ -6,6 +6,7 @@ use core::{fmt, mem};
 use crate::id::{ClusterId, Destination, MemberId};
 use crate::key::KeyId;
 use crate::message::{self, Message, Messages};
+use crate::rekey::{REKEYED, Volume};
 use crate::seal::{CHECKSUM_LEN, PAIR, Seal, SealKind};
 use crate::sequence::{Epoch, Sequence};
 use crate::wire::Writer;
@@ -85,6 +86,8 @@ impl<'a> Frame<'a> {
 /// The first [`HEADER_LEN`] bytes of a frame: the [`Header`], and how the frame is sealed.
 pub(crate) struct Envelope {
     pub(crate) seal: SealKind,
+    /// Whether the subkey also depends on the sequence; see [`crate::rekey`].
+    pub(crate) is_rekeyed: bool,
     pub(crate) key: KeyId,
     pub(crate) header: Header,
 }
@@ -95,7 +98,8 @@ impl Envelope {
         let mut bytes = [0; HEADER_LEN];
         let rest = &mut &mut bytes[..];
         put(rest, MAGIC);
-        put(rest, [(VERSION << 4) | self.seal.nibble(), self.key.get()]);
+        let rekeyed = if self.is_rekeyed { REKEYED } else { 0 };
+        put(rest, [(VERSION << 4) | rekeyed | self.seal.nibble(), self.key.get()]);
         put(rest, *cluster.as_bytes());
         put(rest, *sender.as_bytes());
         put(rest, epoch.to_be_bytes());
@@ -116,13 +120,15 @@ impl Envelope {
         if version_and_seal >> 4 != VERSION {
             return Err(OpenError::UnknownVersion);
         }
-        let seal = SealKind::from_nibble(version_and_seal & 0xf).ok_or(OpenError::UnknownSeal)?;
+        let seal = SealKind::from_nibble(version_and_seal & 0xf & !REKEYED).ok_or(OpenError::UnknownSeal)?;
+        let is_rekeyed = version_and_seal & REKEYED != 0;
         let key = KeyId::new(key);
-        if seal == SealKind::Plain && key != KeyId::NONE {
+        if seal == SealKind::Plain && key != KeyId::NONE || is_rekeyed && !seal.encrypts() {
             return Err(OpenError::UnknownSeal);
         }
         Ok(Self {
             seal,
+            is_rekeyed,
             key,
             header: Header {
                 cluster: ClusterId::from_bytes(take(bytes)?),
@@ -187,12 +193,19 @@ pub enum OpenError {
     BadTag,
 }
 
+/// The seal for one frame, and the volume to which the frame adds.
+pub(crate) struct Sealer<'k> {
+    pub(crate) seal: Seal<'k>,
+    pub(crate) volume: &'k mut Volume,
+}
+
 /// Builds a frame in a buffer of the caller. Created by [`Keyring::frame`](crate::Keyring::frame).
 ///
 /// Dropping the writer without [`seal`](Self::seal) restores the buffer.
 #[must_use = "dropping an unsealed frame removes it from the buffer"]
 pub struct FrameWriter<'k> {
     seal: Seal<'k>,
+    volume: &'k mut Volume,
     buf: &'k mut Vec<u8>,
     /// Length to which the buffer is truncated on drop.
     keep: usize,
@@ -209,24 +222,26 @@ pub struct FrameWriter<'k> {
 pub struct Mark(usize);
 
 impl<'k> FrameWriter<'k> {
-    pub(crate) fn datagram(seal: Seal<'k>, header: &Header, budget: usize, buf: &'k mut Vec<u8>) -> Self {
+    pub(crate) fn datagram(seal: Sealer<'k>, header: &Header, budget: usize, buf: &'k mut Vec<u8>) -> Self {
         let start = buf.len();
         Self::new(seal, header, budget, start, buf)
     }
 
-    pub(crate) fn stream(seal: Seal<'k>, header: &Header, budget: usize, buf: &'k mut Vec<u8>) -> Self {
+    pub(crate) fn stream(seal: Sealer<'k>, header: &Header, budget: usize, buf: &'k mut Vec<u8>) -> Self {
         let start = buf.len();
         buf.extend_from_slice(&[0; STREAM_PREFIX_LEN]);
         Self::new(seal, header, budget, start, buf)
     }
 
-    fn new(seal: Seal<'k>, header: &Header, budget: usize, keep: usize, buf: &'k mut Vec<u8>) -> Self {
+    fn new(sealer: Sealer<'k>, header: &Header, budget: usize, keep: usize, buf: &'k mut Vec<u8>) -> Self {
+        let Sealer { seal, volume } = sealer;
         let frame = buf.len();
-        Envelope { seal: seal.kind(), key: seal.key_id(), header: *header }.write(buf);
+        let is_rekeyed = volume.is_spent() && seal.kind().encrypts();
+        Envelope { seal: seal.kind(), is_rekeyed, key: seal.key_id(), header: *header }.write(buf);
         // The length prefix on a stream has 32 bits. The limits of the ciphers are higher.
         let budget = budget.min(u32::MAX as usize);
         let limit = frame.saturating_add(budget.saturating_sub(seal.kind().tag_len()));
-        Self { seal, keep, frame, body: buf.len(), limit, buf }
+        Self { seal, volume, keep, frame, body: buf.len(), limit, buf }
     }
 
     /// Appends a message. Returns `false`, and appends nothing, if it does not fit the budget or exceeds the
@@ -281,6 +296,7 @@ impl<'k> FrameWriter<'k> {
     /// Encrypts the body if the suite does, appends the tag, and leaves the finished frame at the end of the buffer.
     pub fn seal(mut self) {
         self.seal.close(self.frame, self.buf);
+        self.volume.add(self.buf.len().saturating_sub(self.frame));
         if self.frame > self.keep {
             let len = self.buf.len().saturating_sub(self.frame);
             let len = u32::try_from(len).unwrap_or(u32::MAX).to_be_bytes();

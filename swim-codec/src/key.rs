@@ -18,11 +18,11 @@ use crate::seal::{Cipher, SUBKEY_LEN, Scope};
 #[non_exhaustive]
 pub enum Suite {
     /// HMAC-SHA256, truncated to 16 bytes. Authenticates, but does not encrypt.
-    #[default]
     HmacSha256,
     /// ChaCha20-Poly1305. Authenticates and encrypts; fast on every processor.
     ChaCha20Poly1305,
     /// AES-256-GCM. Authenticates and encrypts; the fastest suite on processors with AES instructions.
+    #[default]
     Aes256Gcm,
 }
 
@@ -57,6 +57,7 @@ pub struct Key {
     fingerprint: KeyFingerprint,
     // Boxed, because moving an inline secret would leave a copy on the stack.
     secret: Box<Secret>,
+    bytes: Box<Zeroizing<[u8; 32]>>,
     // Compiler-inserted padding would copy stale stack bytes, possibly secret ones, to memory that is freed unwiped.
     _no_padding: [u8; 7],
 }
@@ -83,17 +84,18 @@ impl SubkeySource {
         };
         let Scope { cluster, sender, epoch, .. } = scope;
         let (suite, epoch) = (suite.as_str().as_bytes(), epoch.to_be_bytes());
+        let info = [b"swim ", suite, cluster.as_bytes(), sender.as_bytes(), &epoch, scope.generation()];
         let mut subkey = Zeroizing::new([0; SUBKEY_LEN]);
-        derive(hkdf, &[b"swim ", suite, cluster.as_bytes(), sender.as_bytes(), &epoch], &mut *subkey);
+        derive(hkdf, &info, &mut *subkey);
         new_cipher(&subkey)
     }
 }
 
 impl Key {
-    /// Creates a key for [`Suite::HmacSha256`].
+    /// Creates a key for [`Suite::Aes256Gcm`].
     #[must_use]
     pub fn from_bytes(bytes: [u8; 32]) -> Self {
-        Self::new(Suite::HmacSha256, bytes)
+        Self::new(Suite::default(), bytes)
     }
 
     /// Creates a key. The caller must wipe its own copy of `bytes`.
@@ -110,8 +112,17 @@ impl Key {
             Suite::ChaCha20Poly1305 => Secret::Cipher(SubkeySource::ChaCha20Poly1305(hkdf)),
             Suite::Aes256Gcm => Secret::Cipher(SubkeySource::Aes256Gcm(hkdf)),
         });
+        let mut kept = Box::new(Zeroizing::new([0; 32]));
+        kept.copy_from_slice(&bytes);
         bytes.zeroize();
-        Self { id: KeyId(id), fingerprint: KeyFingerprint(fingerprint), secret, _no_padding: [0; 7] }
+        let fingerprint = KeyFingerprint(fingerprint);
+        Self { id: KeyId(id), fingerprint, secret, bytes: kept, _no_padding: [0; 7] }
+    }
+
+    /// Returns the key with the same bytes for another suite. It has the same id, and another fingerprint.
+    #[must_use]
+    pub fn with_suite(&self, suite: Suite) -> Self {
+        Self::new(suite, **self.bytes)
     }
 
     /// Returns the id that frames sealed with this key carry.
@@ -149,7 +160,7 @@ impl Key {
         let (suite, epoch) = (self.suite(), epoch.to_be_bytes());
         let pair: [&[u8]; 3] = [b"swim pair ", suite.as_str().as_bytes(), secret.as_bytes()];
         let [label, name, secret] = pair;
-        let info = [label, name, secret, cluster.as_bytes(), sender.as_bytes(), &epoch];
+        let info = [label, name, secret, cluster.as_bytes(), sender.as_bytes(), &epoch, scope.generation()];
         let mut subkey = Zeroizing::new([0; SUBKEY_LEN]);
         match &*self.secret {
             // The key also authenticates frames, but those start with "SW", so no frame has this input.
@@ -238,7 +249,7 @@ const REPORTED_LEN_MAX: usize = 83;
 impl FromStr for Key {
     type Err = InvalidKey;
 
-    /// Parses `SUITE:DIGITS`, or `DIGITS` alone for [`Suite::HmacSha256`], with 64 hexadecimal digits. Ignores
+    /// Parses `SUITE:DIGITS`, or `DIGITS` alone for [`Suite::Aes256Gcm`], with 64 hexadecimal digits. Ignores
     /// surrounding white space.
     fn from_str(text: &str) -> Result<Self, InvalidKey> {
         let text = text.trim();
@@ -356,7 +367,13 @@ mod tests {
             let read = format!("{suite}:{digits}\n").parse::<Key>().unwrap();
             assert_eq!((read.suite(), read.fingerprint()), (suite, expected));
         }
-        assert_eq!(digits.parse::<Key>().unwrap().suite(), Suite::default());
+    }
+
+    #[test]
+    fn a_key_that_names_no_suite_encrypts() {
+        let parsed = "07".repeat(32).parse::<Key>().unwrap();
+        let expected = Key::new(Suite::Aes256Gcm, [7; 32]).fingerprint();
+        assert_eq!([parsed.fingerprint(), Key::from_bytes([7; 32]).fingerprint()], [expected; 2]);
     }
 
     #[test]

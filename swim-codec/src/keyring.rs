@@ -4,10 +4,11 @@ use alloc::boxed::Box;
 use alloc::vec::Vec;
 use core::{fmt, mem};
 
-use crate::frame::{Envelope, Frame, FrameWriter, HEADER_LEN, Header, OpenError};
+use crate::frame::{Envelope, Frame, FrameWriter, HEADER_LEN, Header, OpenError, Sealer};
 use crate::id::{ClusterId, MemberId};
 use crate::key::{Key, KeyId, Secret, Suite};
 use crate::limits::{KEYS_MAX, PLAIN_MAX};
+use crate::rekey::{RANGES, Volume, in_range};
 use crate::seal::{Scope, Seal, SealKind, Subkeys};
 use crate::trust::TrustStore;
 
@@ -23,6 +24,7 @@ use crate::trust::TrustStore;
 pub struct Keyring {
     keys: Keys,
     subkeys: Subkeys,
+    pub(crate) volumes: [Volume; RANGES],
     // Boxed, because most keyrings have no identity, and a keyring is moved.
     pub(crate) trust: Option<Box<TrustStore>>,
 }
@@ -38,7 +40,7 @@ impl Keyring {
     /// frames.
     #[must_use]
     pub const fn plain() -> Self {
-        Self { keys: Keys::None, subkeys: Subkeys::new(), trust: None }
+        Self { keys: Keys::None, subkeys: Subkeys::new(), volumes: [Volume::ZERO; RANGES], trust: None }
     }
 
     /// Creates a keyring that seals frames with `key`, and rejects plain frames.
@@ -51,7 +53,7 @@ impl Keyring {
     #[must_use]
     pub const fn with_mode(key: Key, mode: Mode) -> Self {
         let keys = Keys::Some { mode, sealing: key, opening: Vec::new() };
-        Self { keys, subkeys: Subkeys::new(), trust: None }
+        Self { keys, subkeys: Subkeys::new(), volumes: [Volume::ZERO; RANGES], trust: None }
     }
 
     /// Adds a key that opens frames, and returns its id for [`use_key`](Self::use_key).
@@ -168,7 +170,7 @@ impl Keyring {
     /// If `budget` is less than [`overhead`](Self::overhead), no message fits, and the frame exceeds the budget when
     /// sealed.
     pub fn frame<'k>(&'k mut self, header: &Header, budget: usize, buf: &'k mut Vec<u8>) -> FrameWriter<'k> {
-        FrameWriter::datagram(self.keys.seal(&mut self.subkeys, header), header, budget, buf)
+        FrameWriter::datagram(self.seal(header), header, budget, buf)
     }
 
     /// Like [`frame`](Self::frame), with the length prefix for a stream. `budget` does not include the prefix.
@@ -178,7 +180,7 @@ impl Keyring {
         budget: usize,
         buf: &'k mut Vec<u8>,
     ) -> FrameWriter<'k> {
-        FrameWriter::stream(self.keys.seal(&mut self.subkeys, header), header, budget, buf)
+        FrameWriter::stream(self.seal(header), header, budget, buf)
     }
 
     /// Like [`frame`](Self::frame), but seals the frame for the member `to` alone, if its certificate is known. The
@@ -204,11 +206,20 @@ impl Keyring {
         FrameWriter::stream(self.seal_to(to, header), header, budget, buf)
     }
 
-    fn seal_to(&mut self, to: MemberId, header: &Header) -> Seal<'_> {
-        let Self { keys, subkeys, trust } = self;
-        let for_pair =
-            keys.sealing().zip(trust.as_mut()).and_then(|(key, trust)| trust.seal(key, header, to));
-        for_pair.unwrap_or_else(|| keys.seal(subkeys, header))
+    fn seal(&mut self, header: &Header) -> Sealer<'_> {
+        let volume = in_range(&mut self.volumes, header.sequence);
+        Sealer { seal: self.keys.seal(&mut self.subkeys, header, volume.is_spent()), volume }
+    }
+
+    fn seal_to(&mut self, to: MemberId, header: &Header) -> Sealer<'_> {
+        let Self { keys, subkeys, volumes, trust } = self;
+        let volume = in_range(volumes, header.sequence);
+        let is_rekeyed = volume.is_spent();
+        let for_pair = keys
+            .sealing()
+            .zip(trust.as_mut())
+            .and_then(|(key, trust)| trust.seal(key, header, is_rekeyed, to));
+        Sealer { seal: for_pair.unwrap_or_else(|| keys.seal(subkeys, header, is_rekeyed)), volume }
     }
 
     /// Verifies a frame of `cluster` and decrypts it in place.
@@ -220,7 +231,7 @@ impl Keyring {
     // for a short plain frame.
     #[inline]
     pub fn open<'a>(&mut self, cluster: ClusterId, frame: &'a mut [u8]) -> Result<Frame<'a>, OpenError> {
-        let Envelope { seal, key: id, header } = Envelope::read(frame)?;
+        let Envelope { seal, is_rekeyed, key: id, header } = Envelope::read(frame)?;
         if header.cluster != cluster {
             return Err(OpenError::ForeignCluster);
         }
@@ -229,9 +240,20 @@ impl Keyring {
                 Err(OpenError::PlainRefused)
             }
             SealKind::Plain => Ok(Frame { header, body: Seal::Plain.open(frame)?, key: None }),
-            SealKind::Keyed(suite) => self.open_keyed(suite, id, header, frame),
-            SealKind::Pair(suite) => self.open_pair(suite, id, header, frame),
+            SealKind::Keyed(suite) => self.open_keyed(suite, id, header, is_rekeyed, frame),
+            SealKind::Pair(suite) => self.open_pair(suite, id, header, is_rekeyed, frame),
         }
+    }
+
+    /// Returns whether a frame that [`open`](Self::open) has rejected is sealed with the bytes of an installed key, but
+    /// under another suite. That takes as long as creating a [`Key`].
+    #[must_use]
+    pub fn is_under_other_suite(&self, cluster: ClusterId, frame: &mut [u8]) -> bool {
+        let Ok(Envelope { seal: SealKind::Keyed(suite), key: id, .. }) = Envelope::read(frame) else {
+            return false;
+        };
+        let key = self.keys.find(id).filter(|key| key.suite() != suite);
+        key.is_some_and(|key| Self::sealed(key.with_suite(suite)).open(cluster, frame).is_ok())
     }
 
     fn open_pair<'a>(
@@ -239,11 +261,12 @@ impl Keyring {
         suite: Suite,
         id: KeyId,
         header: Header,
+        is_rekeyed: bool,
         frame: &'a mut [u8],
     ) -> Result<Frame<'a>, OpenError> {
         let trust = self.trust.as_mut().ok_or(OpenError::UnknownSeal)?;
         let key = self.keys.opening(id, suite)?;
-        Ok(Frame { header, body: trust.open(key, &header, frame)?, key: Some(id) })
+        Ok(Frame { header, body: trust.open(key, &header, is_rekeyed, frame)?, key: Some(id) })
     }
 
     fn open_keyed<'a>(
@@ -251,6 +274,7 @@ impl Keyring {
         suite: Suite,
         id: KeyId,
         header: Header,
+        is_rekeyed: bool,
         frame: &'a mut [u8],
     ) -> Result<Frame<'a>, OpenError> {
         if matches!(self.keys, Keys::None) {
@@ -259,7 +283,9 @@ impl Keyring {
         let key = self.keys.opening(id, suite)?;
         let body = match key.secret() {
             Secret::HmacSha256(mac) => Seal::Hmac(id, mac).open(frame)?,
-            Secret::Cipher(source) => self.subkeys.open(Scope::new(id, &header), source, frame)?,
+            Secret::Cipher(source) => {
+                self.subkeys.open(Scope::new(id, &header, is_rekeyed), source, frame)?
+            }
         };
         Ok(Frame { header, body, key: Some(id) })
     }
@@ -293,12 +319,12 @@ impl Keys {
     }
 
     /// Returns the seal for a frame with this header.
-    fn seal<'k>(&'k self, subkeys: &'k mut Subkeys, header: &Header) -> Seal<'k> {
+    fn seal<'k>(&'k self, subkeys: &'k mut Subkeys, header: &Header, is_rekeyed: bool) -> Seal<'k> {
         let Some(key) = self.sealing() else { return Seal::Plain };
         match key.secret() {
             Secret::HmacSha256(mac) => Seal::Hmac(key.id(), mac),
             Secret::Cipher(source) => {
-                Seal::Cipher(key.id(), subkeys.own(Scope::new(key.id(), header), source))
+                Seal::Cipher(key.id(), subkeys.own(header, Scope::new(key.id(), header, is_rekeyed), source))
             }
         }
     }
@@ -414,7 +440,7 @@ impl KeyMismatch {
     pub fn of(error: OpenError, frame: &[u8]) -> Option<Self> {
         match error {
             OpenError::UnknownKey(_) | OpenError::PlainRefused | OpenError::SealedRefused => {
-                let Envelope { seal, key, header } = Envelope::read(frame).ok()?;
+                let Envelope { seal, key, header, .. } = Envelope::read(frame).ok()?;
                 Some(Self { sender: header.sender, key: (seal != SealKind::Plain).then_some(key) })
             }
             _ => None,

@@ -127,6 +127,7 @@ mod link;
 mod message;
 #[cfg(feature = "postcard")]
 pub mod postcard_error;
+mod rekey;
 mod replay;
 mod seal;
 mod sequence;

@@ -14,6 +14,7 @@ use crate::frame::{HEADER_LEN, Header, NONCE_AT, OpenError};
 use crate::id::{ClusterId, MemberId};
 use crate::key::{Key, KeyId, SubkeySource, Suite};
 use crate::limits::SUBKEYS_MAX;
+use crate::rekey::{RANGES, generation, in_range};
 use crate::sequence::Epoch;
 
 /// Length of a tag under any key, in bytes.
@@ -59,6 +60,10 @@ impl SealKind {
             7 => Some(Self::Pair(Suite::Aes256Gcm)),
             _ => None,
         }
+    }
+
+    pub(crate) const fn encrypts(self) -> bool {
+        !matches!(self, Self::Plain | Self::Keyed(Suite::HmacSha256) | Self::Pair(Suite::HmacSha256))
     }
 
     pub(crate) const fn tag_len(self) -> usize {
@@ -207,31 +212,45 @@ impl Cipher {
     }
 }
 
-/// The frames that share a subkey: those of one sender in one epoch, under one key.
+/// The frames that share a subkey: those of one sender in one epoch and [generation](crate::rekey), under one key.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Scope {
     key: KeyId,
     pub(crate) cluster: ClusterId,
     pub(crate) sender: MemberId,
     pub(crate) epoch: Epoch,
+    /// `None` until the sender rekeys.
+    generation: Option<[u8; 4]>,
     /// The other member, for frames between two members.
     partner: Option<MemberId>,
 }
 
 impl Scope {
-    pub(crate) const fn new(key: KeyId, header: &Header) -> Self {
-        let Header { cluster, sender, epoch, .. } = *header;
-        Self { key, cluster, sender, epoch, partner: None }
+    pub(crate) fn new(key: KeyId, header: &Header, is_rekeyed: bool) -> Self {
+        let Header { cluster, sender, epoch, sequence, .. } = *header;
+        Self {
+            key,
+            cluster,
+            sender,
+            epoch,
+            generation: is_rekeyed.then(|| generation(sequence)),
+            partner: None,
+        }
     }
 
     /// Returns the scope of a frame between this member and `partner`.
-    pub(crate) fn of_pair(key: &Key, header: &Header, partner: MemberId) -> Self {
-        let scope = Self { partner: Some(partner), ..Self::new(key.id(), header) };
+    pub(crate) fn of_pair(key: &Key, header: &Header, is_rekeyed: bool, partner: MemberId) -> Self {
+        let scope = Self { partner: Some(partner), ..Self::new(key.id(), header, is_rekeyed) };
         match key.suite() {
             // HMAC needs no nonce, so one subkey serves both directions and all epochs.
-            Suite::HmacSha256 => Self { sender: partner, epoch: Epoch::default(), ..scope },
+            Suite::HmacSha256 => Self { sender: partner, epoch: Epoch::default(), generation: None, ..scope },
             Suite::ChaCha20Poly1305 | Suite::Aes256Gcm => scope,
         }
+    }
+
+    /// Returns the last input of the subkey's derivation, which is empty until the sender rekeys.
+    pub(crate) fn generation(&self) -> &[u8] {
+        self.generation.as_ref().map_or(&[], |generation| generation)
     }
 }
 
@@ -239,25 +258,26 @@ impl Scope {
 const WAYS: usize = 4;
 const SETS: usize = SUBKEYS_MAX / WAYS;
 
-/// The subkey with which this member seals, and a set-associative cache of up to [`SUBKEYS_MAX`] others, because
+/// The subkeys with which this member seals, and a set-associative cache of up to [`SUBKEYS_MAX`] others, because
 /// deriving one takes longer than opening a short frame with it.
 #[derive(Clone)]
 pub(crate) struct Subkeys {
-    own: Option<(Scope, Cipher)>,
+    /// One for each range of sequences, because their generations differ.
+    own: [Option<(Scope, Cipher)>; RANGES],
     /// [`SETS`] sets, each with the most recently used subkey first. Empty until the first subkey is inserted.
     sets: Vec<Vec<(Scope, Cipher)>>,
 }
 
 impl Subkeys {
     pub(crate) const fn new() -> Self {
-        Self { own: None, sets: Vec::new() }
+        Self { own: [None, None], sets: Vec::new() }
     }
 
     /// Returns the subkey with which this member seals.
-    pub(crate) fn own(&mut self, scope: Scope, source: &SubkeySource) -> &Cipher {
-        let own = self.own.take().filter(|(own, _)| *own == scope);
-        let subkey = own.unwrap_or_else(|| (scope, source.cipher(&scope)));
-        &self.own.insert(subkey).1
+    pub(crate) fn own(&mut self, header: &Header, scope: Scope, source: &SubkeySource) -> &Cipher {
+        let own = in_range(&mut self.own, header.sequence);
+        own.take_if(|(own, _)| *own != scope);
+        &own.get_or_insert_with(|| (scope, source.cipher(&scope))).1
     }
 
     /// Opens a frame with its subkey. A derived subkey is cached only if the frame is valid, so that forged frames
@@ -308,7 +328,9 @@ impl Subkeys {
 
     /// Wipes all subkeys derived from `key`.
     pub(crate) fn remove_key(&mut self, key: KeyId) {
-        self.own.take_if(|(scope, _)| scope.key == key);
+        for own in &mut self.own {
+            own.take_if(|(scope, _)| scope.key == key);
+        }
         for set in &mut self.sets {
             set.retain(|(scope, _)| scope.key != key);
         }
@@ -394,7 +416,7 @@ mod tests {
             sequence: Sequence::FIRST,
             destination: Destination::UNKNOWN,
         };
-        Scope::new(KeyId::new(1), &header)
+        Scope::new(KeyId::new(1), &header, false)
     }
 
     fn len(subkeys: &Subkeys) -> usize {

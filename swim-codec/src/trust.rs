@@ -149,8 +149,14 @@ impl TrustStore {
     }
 
     /// Returns the seal for a frame that only the member `to` can open; `None` without a certificate of it.
-    pub(crate) fn seal(&mut self, key: &Key, header: &Header, to: MemberId) -> Option<Seal<'_>> {
-        let scope = Scope::of_pair(key, header, to);
+    pub(crate) fn seal(
+        &mut self,
+        key: &Key,
+        header: &Header,
+        is_rekeyed: bool,
+        to: MemberId,
+    ) -> Option<Seal<'_>> {
+        let scope = Scope::of_pair(key, header, is_rekeyed, to);
         if self.subkeys.get(&scope).is_none() {
             let peer = self.peers.get(&to)?;
             self.subkeys.insert(scope, key.pair_cipher(&peer.secret, &scope));
@@ -164,9 +170,10 @@ impl TrustStore {
         &mut self,
         key: &Key,
         header: &Header,
+        is_rekeyed: bool,
         frame: &'a mut [u8],
     ) -> Result<&'a [u8], OpenError> {
-        let scope = Scope::of_pair(key, header, header.sender);
+        let scope = Scope::of_pair(key, header, is_rekeyed, header.sender);
         if let Some(cipher) = self.subkeys.get(&scope) {
             return Seal::Pair(key.id(), cipher).open(frame);
         }
@@ -213,10 +220,11 @@ impl Keyring {
     }
 
     /// Moves the identity, certificates and bans of `previous` into this keyring, which replaces it in a running
-    /// member. Has no effect if this keyring has no keys.
+    /// member. Moves nothing if this keyring has no keys. The volume after which the member rekeys continues, too.
     ///
     /// If this keyring already has an identity, only its setting whether identities are required is kept.
     pub fn inherit_identity(&mut self, previous: &mut Self) {
+        self.volumes = previous.volumes;
         let Some(mut trust) = previous.trust.take() else { return };
         if self.mode().is_none() {
             return;

@@ -340,6 +340,12 @@ pub enum JoinFailure {
     /// The seed has an identity, and closed the stream without a response, because this node has none.
     #[error("it listens to no member without an identity, and this node has none; give this node one")]
     NoIdentity,
+    /// The seed has a key of this node, but uses it with another [`Suite`](crate::Suite).
+    #[error(
+        "it has this node's key under another suite; a key that names none means aes-256-gcm, but meant hmac-sha256 \
+         up to 0.10.0, so write hmac-sha256: before the key on all members, and rotate it afterwards"
+    )]
+    OtherSuite,
 }
 
 /// Bounded queue of events for the application.

@@ -139,7 +139,7 @@ fn key_file_message(path: &Path, reason: &KeyFileError) -> String {
             format!("{reason}: write it to a file, or parse it with \"...\".parse::<Key>()")
         }
         _ => format!(
-            "cannot use the key file {path:?}: {reason}; copy it from another member, or make one with: swim keygen --suite aes-256-gcm FILE"
+            "cannot use the key file {path:?}: {reason}; copy it from another member, or make one with: swim keygen FILE"
         ),
     }
 }

@@ -21,7 +21,7 @@ const SECRET_DIGITS: usize = 32;
 
 /// The secret key that all members of a cluster share.
 ///
-/// `swim keygen --suite aes-256-gcm cluster.key` creates one. It converts from and into a [`swim_core::Key`], and into
+/// `swim keygen cluster.key` creates one. It converts from and into a [`swim_core::Key`], and into
 /// a [`Keyring`].
 #[derive(Clone, Debug)]
 pub struct Key(swim_core::Key);
@@ -44,8 +44,7 @@ impl Key {
         text.parse().map_err(|error| fail(KeyFileError::Invalid(error)))
     }
 
-    /// Creates a key from 32 random bytes. It authenticates, but does not encrypt; for that, read a key from
-    /// `swim keygen --suite aes-256-gcm`.
+    /// Creates a key from 32 random bytes. It authenticates and encrypts, with AES-256-GCM.
     #[must_use]
     pub fn from_bytes(bytes: [u8; 32]) -> Self {
         Self(swim_core::Key::from_bytes(bytes))

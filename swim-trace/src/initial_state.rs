@@ -5,6 +5,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 use swim_core::{
     Addr, ClusterId, Config, Epoch, Identity, Instant, Key, Keyring, Local, Mode, Name, Node, RestoreError,
+    Suite,
 };
 
 use crate::encoding;
@@ -169,7 +170,9 @@ impl Keys {
 
 fn with_keys(keys: &[Key], mode: ModeEncoding, fingerprints: &[String]) -> Result<Keyring, ReplayError> {
     let find = |fingerprint: &String| {
-        let key = keys.iter().find(|key| key.fingerprint().to_string() == *fingerprint).cloned();
+        // A key file that names no suite meant HMAC-SHA256 when older traces were recorded.
+        let mut candidates = keys.iter().flat_map(|key| Suite::ALL.map(|suite| key.with_suite(suite)));
+        let key = candidates.find(|key| key.fingerprint().to_string() == *fingerprint);
         key.ok_or_else(|| ReplayError::NoKey(fingerprint.clone()))
     };
     let mut found = fingerprints.iter().map(find);
@@ -211,8 +214,6 @@ impl From<ModeEncoding> for Mode {
 
 #[cfg(test)]
 mod tests {
-    use swim_core::Suite;
-
     use super::*;
 
     #[test]

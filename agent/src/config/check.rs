@@ -197,7 +197,7 @@ pub(crate) fn keyring(settings: &Settings, now: Instant) -> Result<Keyring, Prob
     let mut keys = keys.into_iter();
     let sealing = keys.next().ok_or_else(|| {
         Problem::usage(
-            "missing key. Create one with `swim keygen --suite aes-256-gcm FILE` and add --key-file FILE; \
+            "missing key. Create one with `swim keygen FILE` and add --key-file FILE; \
              or add --plain to run without authentication",
         )
     })?;

@@ -139,8 +139,7 @@ impl Agent {
                  the old one in key_file on every node, and send SIGHUP"
             }
             Some(_) if read_key(new)?.suite() == Suite::HmacSha256 => {
-                "this key does not encrypt, unlike those of this cluster: create one with swim keygen --suite \
-                 aes-256-gcm FILE"
+                "this key does not encrypt, unlike those of this cluster: create one with swim keygen FILE"
             }
             Some(_) => return Ok(()),
         };

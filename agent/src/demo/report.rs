@@ -96,7 +96,7 @@ impl DemoReport {
         report.output.line(&format!(
             "{BOLD}{nodes} nodes form a cluster, and detect each other's failures.{BOLD:#}\n\
              Each has its own sockets on this machine, and learns everything through them.\n\n  \
-             packets  sealed with a new key, ID {key} (HMAC-SHA256)\n  \
+             packets  encrypted with a new key, ID {key} (AES-256-GCM)\n  \
              timing   a ping every {interval}, with a timeout of {timeout} (preset local)"
         ))?;
         let node = |name| cluster.addr(name).map_or_else(String::new, |addr| format!("{name} {addr}"));

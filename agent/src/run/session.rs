@@ -184,6 +184,8 @@ impl<'a> Session<'a> {
         if let Fact::JoinFailed { seed, reason, .. } = fact {
             if *reason == JoinFailure::NoIdentity {
                 self.troubles.record(TroubleKind::Identity, "");
+            } else if *reason == JoinFailure::OtherSuite {
+                self.troubles.record(TroubleKind::WrongKey, "");
             }
             let why =
                 mismatch.map_or_else(|| text::join_failure(*reason), |mismatch| mismatch.in_words().into());

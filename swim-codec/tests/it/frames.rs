@@ -146,7 +146,7 @@ fn a_rollback_never_truncates_the_header() {
 
 #[test]
 fn an_hmac_tag_is_truncated_to_16_bytes() {
-    let frame = sealed(&mut Keyring::sealed(Key::from_bytes([9; 32])), &[NACK]);
+    let frame = sealed(&mut Keyring::sealed(Key::new(swim_codec::Suite::HmacSha256, [9; 32])), &[NACK]);
     let (covered, tag) = frame.split_at(frame.len() - 16);
     let mut mac = Hmac::<Sha256>::new_from_slice(&[9; 32]).unwrap();
     mac.update(covered);
@@ -199,7 +199,7 @@ fn a_plain_frame_with_a_key_id_is_rejected() {
 fn a_frame_with_another_magic_version_or_seal_is_rejected() {
     assert_eq!(forged(|frame| frame[0] = b'X'), Some(OpenError::BadMagic));
     assert_eq!(forged(|frame| frame[2] = 0x20), Some(OpenError::UnknownVersion));
-    assert_eq!(forged(|frame| frame[2] = 0x1f), Some(OpenError::UnknownSeal));
+    assert_eq!(forged(|frame| frame[2] = 0x1c), Some(OpenError::UnknownSeal));
 }
 
 #[test]

@@ -297,7 +297,7 @@ proptest! {
 }
 
 fn key(byte: u8) -> Key {
-    Key::from_bytes([byte; 32])
+    Key::new(Suite::HmacSha256, [byte; 32])
 }
 
 fn ids(keyring: &Keyring) -> Vec<KeyId> {

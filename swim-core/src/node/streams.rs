@@ -372,10 +372,17 @@ impl Node {
         frame: &mut [u8],
     ) -> Result<(), JoinFailure> {
         let is_paired = Header::is_of_pair(frame);
-        let frame = self.open(frame).map_err(|reason| {
-            self.record_stream_source(reason, inbound);
-            JoinFailure::BadAnswer
-        })?;
+        let frame = match self.open(frame) {
+            Ok(frame) => frame,
+            Err(reason) => {
+                self.record_stream_source(reason, inbound);
+                // Only a stream that this node has opened is worth the cost, because anybody can open others.
+                if inbound.is_none() && self.cx.keyring.is_under_other_suite(self.cx.cluster, frame) {
+                    return Err(JoinFailure::OtherSuite);
+                }
+                return Err(JoinFailure::BadAnswer);
+            }
+        };
         if frame.header.sender == self.cx.id() {
             return self.reject(DropReason::OwnFrame);
         }

@@ -174,6 +174,14 @@ fn a_seed_that_closes_without_a_response_counts_as_refusing() {
 }
 
 #[test]
+fn a_seed_with_the_same_key_under_another_suite_is_reported_as_such() {
+    let seed = Puppet::new("seed", 2).with_keys(Keyring::sealed(Key::from_bytes([1; 32])));
+    let mut lab = Lab::new();
+    lab.dial(seed);
+    assert_eq!(lab.failures(), [(seed.addr.clone(), JoinFailure::OtherSuite, true)]);
+}
+
+#[test]
 fn a_seed_with_another_key_counts_as_a_bad_answer() {
     let seed = Puppet::new("seed", 2).with_keys(Keyring::sealed(Key::from_bytes([2; 32])));
     let mut lab = Lab::new();

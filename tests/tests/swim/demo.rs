@@ -37,7 +37,7 @@ fn the_demo_prints_every_step() {
     let demo = Swim::run(["demo", "--nodes", "3"]).success();
     let text = demo.lines.join("\n");
     let expected = [
-        "HMAC-SHA256",
+        "AES-256-GCM",
         "1. n2 and n3 join through n1",
         "all 3 nodes know all 3 members",
         "2. n2 sets a tag",

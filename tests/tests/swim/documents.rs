@@ -49,6 +49,11 @@ fn a_node_accepts_the_key_that_the_readme_creates_with_openssl() {
 
 #[test]
 fn the_tutorial_shows_what_happens() {
+    follow_the_tutorial(&[]);
+}
+
+/// Runs the commands of the tutorial, and then some more.
+pub(crate) fn follow_the_tutorial(more: &[(&str, &str)]) {
     let mut cluster = Cluster::new("tutorial", ["127.0.0.1:7001", "127.0.0.1:7002", "127.0.0.1:7003"]);
     for Shown { command, output } in commands("tutorial") {
         if command.starts_with("swim run ") {
@@ -65,6 +70,9 @@ fn the_tutorial_shows_what_happens() {
             let words: Vec<_> = event.split_whitespace().skip(2).take(2).collect();
             cluster.nodes[0].wait_for(&words);
         }
+    }
+    for (command, output) in more {
+        cluster.run_until(command, &[output]);
     }
 }
 
@@ -102,7 +110,7 @@ fn operators_see_what_the_manual_shows() {
                 );
             }
             // As the guide says, for the one key in 256 that has the ID of the old one.
-            ["keygen", "--suite", _, "new.key"] => {
+            ["keygen", "new.key"] => {
                 let [old, new] = ["cluster.key", "new.key"].map(|name| cluster.folder.join(name));
                 let id = |file: &Path| Key::from_file(file).expect("a key").id();
                 while id(&new) == id(&old) {
@@ -150,7 +158,7 @@ fn three_hosts_get_a_lock_as_the_guide_to_cron_shows() {
     for Shown { command, output } in commands("cron") {
         match command.strip_suffix(" &") {
             Some(node) => (1..=3).for_each(|host| {
-                cluster.run_until("swim keygen --suite aes-256-gcm cluster.key", &[]);
+                cluster.run_until("swim keygen cluster.key", &[]);
                 cluster.start(&on_host(host, node).replace("db-1.state", &format!("db-{host}.state")));
             }),
             None => cluster.run_until(command, &output),

@@ -10,11 +10,12 @@ use crate::process::{Ended, NO_ROOM, Swim, eventually};
 use crate::scratch::Scratch;
 
 fn is_key(text: &str) -> bool {
-    text.len() == 64 && text.bytes().all(|byte| byte.is_ascii_hexdigit())
+    let digits = text.strip_prefix("aes-256-gcm:").unwrap_or_default();
+    digits.len() == 64 && digits.bytes().all(|byte| byte.is_ascii_hexdigit())
 }
 
 #[test]
-fn a_key_file_has_64_digits_and_a_newline_and_only_its_owner_can_read_it() {
+fn a_key_file_has_its_suite_64_digits_and_a_newline_and_only_its_owner_can_read_it() {
     let scratch = Scratch::new();
     let path = scratch.path("key");
     let made = Swim::run(["keygen", &path]).success();
@@ -55,7 +56,7 @@ fn without_a_file_the_key_is_printed_and_differs_each_time() {
 #[test]
 fn keygen_and_the_node_say_on_standard_error_if_a_key_only_authenticates() {
     let scratch = Scratch::new();
-    for (name, suite, is_said) in [("default", "", true), ("encrypting", "--suite aes-256-gcm", false)] {
+    for (name, suite, is_said) in [("default", "", false), ("readable", "--suite hmac-sha256", true)] {
         let path = scratch.path(name);
         let written = Swim::run(format!("keygen {suite} {path}").split_whitespace());
         let printed = Swim::run(format!("keygen {suite}").split_whitespace());
@@ -63,11 +64,25 @@ fn keygen_and_the_node_say_on_standard_error_if_a_key_only_authenticates() {
         let [node] = Swim::cluster([("alice", &format!("--key-file {path}"))]);
         for ended in [written, printed, node.leave()] {
             let says = |text| ended.stderr.contains(text);
-            assert_eq!(says("only authenticates") && says("swim keygen --suite aes-256-gcm"), is_said);
+            assert_eq!(says("only authenticates") && says("swim keygen"), is_said);
             assert_eq!(ended.stderr.lines().count(), usize::from(is_said), "{}", ended.stderr);
         }
     }
     assert_eq!(Swim::run(["keygen", "--operator"]).stderr, "");
+}
+
+#[test]
+fn a_node_that_meets_its_key_under_another_suite_names_the_fix_and_joins_after_it() {
+    let (scratch, digits) = (Scratch::new(), "07".repeat(32));
+    let named = scratch.file("named", &format!("hmac-sha256:{digits}"));
+    let [mut alice] = Swim::cluster([("alice", &format!("--key-file {named}"))]);
+    let options =
+        format!("--bind 127.0.0.1:0 --key-file {} --join {}", scratch.file("key", &digits), alice.addr());
+    let mut bob = Swim::start(format!("run --name bob {options}").split(' '));
+    bob.wait_for_text("write hmac-sha256: before the key");
+    scratch.file("key", &format!("hmac-sha256:{digits}"));
+    bob.signal(rustix::process::Signal::HUP);
+    alice.wait_for_member("joined", "bob");
 }
 
 /// Kubernetes mounts secrets like this for a container that does not run as root.
@@ -232,9 +247,9 @@ fn a_key_is_used_only_if_all_live_members_have_it() {
 fn a_cluster_with_encryption_refuses_a_key_without_it() {
     let cluster = Cluster::new(false);
     let _nodes = cluster.pair();
-    fs::write(cluster.scratch.path("new.key"), "7".repeat(64)).expect("a file");
+    fs::write(cluster.scratch.path("new.key"), format!("hmac-sha256:{}", "7".repeat(64))).expect("a file");
     let ended = cluster.command("keys install new.key");
-    assert!(ended.refused(1).contains("swim keygen --suite aes-256-gcm"), "{}", ended.stderr);
+    assert!(ended.refused(1).contains("swim keygen"), "{}", ended.stderr);
     assert_eq!(cluster.keys().len(), 1);
 }
 

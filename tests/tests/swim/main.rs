@@ -9,6 +9,7 @@
 extern crate test_attribute;
 
 mod audit;
+mod capture;
 mod channel_reports;
 mod channels;
 mod clocks;

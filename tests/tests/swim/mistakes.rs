@@ -187,7 +187,7 @@ mistakes! { option;
         "--dns: 'localhost': expected IP:PORT, such as 127.0.0.53:53";
     no_key_file_there: "--key-file DIR/nothing" => USAGE,
         "cannot read the key file DIR/nothing: no such file. Copy the file from another node, or create the first \
-         one with: swim keygen --suite aes-256-gcm FILE";
+         one with: swim keygen FILE";
     a_key_file_that_is_a_folder: "--key-file DIR" => USAGE,
         "cannot read the key file DIR: it is a directory: give the path of a file";
     the_same_key_twice: "--key-file DIR/key --key-file DIR/key" => USAGE,
@@ -234,8 +234,7 @@ fn refused_key(content: &str, why: &str) {
     scratch.key("key");
     let key = scratch.file("key", content);
     let ended = Swim::run(["run", "--name", "alice", "--bind", "127.0.0.1:0", "--key-file", &key]);
-    let advice =
-        "Copy the file from another node, or create the first one with: swim keygen --suite aes-256-gcm FILE";
+    let advice = "Copy the file from another node, or create the first one with: swim keygen FILE";
     let line = format!("error: {key} is not a key file: {why}. {advice}");
     assert_eq!((ended.code(), ended.stderr), (Some(USAGE), line));
 }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::fs;
+use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -33,9 +34,10 @@ impl Scratch {
         self.folder.join(name).to_str().expect("UTF-8").to_owned()
     }
 
-    /// A file with this content.
+    /// A file with this content, which only its owner can read.
     pub(crate) fn file(&self, name: &str, content: &str) -> String {
         fs::write(self.folder.join(name), content).expect("a file");
+        fs::set_permissions(self.folder.join(name), fs::Permissions::from_mode(0o600)).expect("the file");
         self.path(name)
     }
 

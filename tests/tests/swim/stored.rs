@@ -124,7 +124,7 @@ fn a_snapshot_of_an_application_keeps_values_that_are_not_text() {
 }
 
 #[test]
-fn keys_have_the_same_suites_and_fingerprints() {
+fn keys_have_the_same_fingerprints_under_their_suites() {
     for (release, name, suite, fingerprint) in [
         ("81cf4bb", "cluster.key", "hmac-sha256", "15c5cdc56e16dab1"),
         ("81cf4bb", "aes.key", "aes-256-gcm", "245f8d2842047e3a"),
@@ -134,7 +134,12 @@ fn keys_have_the_same_suites_and_fingerprints() {
         ("69c509ff", "chacha.key", "chacha20-poly1305", "d3e2856e43d58010"),
     ] {
         let file = sample(release, name);
-        let key = Key::from_file(&file).expect("a key");
+        let mut key = Key::from_file(&file).expect("a key");
+        if suite == "hmac-sha256" {
+            // These files name no suite. The upgrade step writes it before them.
+            assert_eq!(key.suite().as_str(), "aes-256-gcm");
+            key = format!("{suite}:{}", fs::read_to_string(&file).expect("a sample")).parse().expect("a key");
+        }
         assert_eq!((key.suite().as_str(), &*key.fingerprint().to_string()), (suite, fingerprint));
         Swim::run(["config", "--check", "--key-file", &file]).success();
     }
@@ -152,6 +157,18 @@ fn keys_that_commands_have_changed_are_in_force() {
         assert_eq!(listed["keys"], json!({"644cf91e8453d805": 1, "245f8d2842047e3a": 1}), "{release}");
         assert_eq!(listed["seals"], "644cf91e8453d805", "{release}");
     }
+}
+
+#[test]
+fn an_installed_key_without_a_suite_keeps_the_suite_that_it_had() {
+    let scratch = Scratch::new();
+    let digits = fs::read_to_string(sample("81cf4bb", "cluster.key")).expect("a sample");
+    let head = "# Keys that commands changed. The node reads this when it starts.\nsettings 245f8d2842047e3a";
+    scratch.file("state.keys", &format!("{head}\nring 15c5cdc56e16dab1 245f8d2842047e3a\nkey {digits}"));
+    let options = ["--key-file", &sample("81cf4bb", "aes.key"), "--state", &scratch.path("state")];
+    let mut alice = Swim::node_with("alice", "", &options);
+    alice.addr();
+    assert_eq!(alice.command("keys list --json").success().json()["seals"], "15c5cdc56e16dab1");
 }
 
 #[test]

@@ -45,7 +45,7 @@ fn a_key_file_is_read_as_editors_and_secret_stores_save_it() {
         format!(" {KEY} \n").into_bytes(),
         format!("\"{KEY}\"\n").into_bytes(),
         format!("\u{feff}{KEY}\r\n").into_bytes(),
-        format!("hmac-sha256:{}\n", KEY.to_uppercase()).into_bytes(),
+        format!("aes-256-gcm:{}\n", KEY.to_uppercase()).into_bytes(),
         utf16(&format!("{KEY}\r\n")),
     ];
     for (number, content) in variants.iter().enumerate() {
@@ -218,7 +218,7 @@ fn a_missing_file_with_a_relative_path_is_reported_with_its_folder() {
 
 #[test]
 fn a_node_needs_nothing_but_a_key() {
-    let why = "error: missing key. Create one with `swim keygen --suite aes-256-gcm FILE` and add --key-file FILE; or add --plain to run \
+    let why = "error: missing key. Create one with `swim keygen FILE` and add --key-file FILE; or add --plain to run \
                without authentication";
     let ended = Swim::run(["run"]);
     assert_eq!((ended.code(), ended.lines.len(), &*ended.stderr), (Some(2), 0, why));

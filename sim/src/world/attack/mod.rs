@@ -15,7 +15,7 @@ use swim_codec::{
     Ack, Bucket, Buckets, Claim, Destination, Digest, Fingerprint, Frame, FrameWriter, Header, Message, Nack,
     Nonce, Ping, PingReq, Sequence, Status, Want, WatchMessage,
 };
-use swim_core::{Addr, ClusterId, Epoch, Incarnation, Instant, Key, Keyring, Local, MemberId, Node};
+use swim_core::{Addr, ClusterId, Epoch, Incarnation, Instant, Key, Keyring, Local, MemberId, Node, Suite};
 
 use crate::engine::fault::Eavesdropper;
 use crate::world::World;
@@ -103,7 +103,7 @@ impl Attack {
         match by {
             AttackerKind::Stranger => {
                 launch(cluster, Outsider::new(seed, cluster_id), every, until);
-                let unknown = Keyring::sealed(Key::from_bytes(seed.child(STREAMS).bytes()));
+                let unknown = Keyring::sealed(Key::new(Suite::HmacSha256, seed.child(STREAMS).bytes()));
                 call(cluster, local, unknown);
             }
             AttackerKind::OnPath { percent } => {
@@ -112,7 +112,7 @@ impl Attack {
                 launch(cluster, on_path, every, until);
             }
             AttackerKind::ExMember => {
-                let old = Keyring::sealed(Key::from_bytes([8; 32]));
+                let old = Keyring::sealed(Key::new(Suite::HmacSha256, [8; 32]));
                 launch(cluster, Impostor::new(seed, cluster_id, old.clone()), every, until);
                 call(cluster, local, old);
             }
@@ -150,7 +150,7 @@ impl Outsider {
     /// Returns an attacker that knows the name of the cluster.
     #[must_use]
     pub fn new(seed: Seed, cluster: ClusterId) -> Self {
-        let key = Key::from_bytes(seed.child(2).bytes());
+        let key = Key::new(Suite::HmacSha256, seed.child(2).bytes());
         Self {
             plain: Forger::new(seed.child(0), cluster, Keyring::plain()),
             sealed: Forger::new(seed.child(1), cluster, Keyring::sealed(key)),

@@ -26,7 +26,8 @@ pub fn cluster() -> ClusterId {
 }
 
 pub fn keyring() -> Keyring {
-    Keyring::sealed(Key::from_bytes([1; 32]))
+    // Tests forge tags with this key.
+    Keyring::sealed(Key::new(swim_core::Suite::HmacSha256, [1; 32]))
 }
 
 pub fn addr(port: u16) -> Addr {
