@@ -33,7 +33,7 @@ Examples:
   swim members --rpc bob
   swim event deploy v1.2.3 --rpc bob
 
-Exit codes: 0 success, 1 failure, 2 invalid command line or settings, 75 retry later (swim lock, swim state get).";
+Exit codes: 0 success, 1 failure, 2 invalid command line or settings, 75 retry later (the node does not know its cluster, or a lock is held).";
 
 const DEMO_EXAMPLES: &str = "\
 Examples:
@@ -60,7 +60,7 @@ Examples:
   swim run --name watch --bind 127.0.0.1:0 --key-file cluster.key \\
       --join 127.0.0.1:7001 --json
   # Listen on all addresses, and advertise one of them
-  swim run --bind 0.0.0.0:7946 --advertise 10.0.0.5:7946 --preset lan \\
+  swim run --bind 0.0.0.0:7946 --advertise 10.0.0.5:7946 \\
       --key-file cluster.key
   # Settings from a file, and the key from the environment
   swim config --example > swim.toml
@@ -69,7 +69,7 @@ Examples:
   # Join the other tasks of a Docker service, or pods behind a headless
   # service of Kubernetes
   swim run --bind 0.0.0.0:7946 --discover tasks.web --key-file cluster.key
-  # Keep the members in a file, to join them again after a restart
+  # Choose the file in which the node keeps its state for a restart
   swim run --name db-2 --bind 127.0.0.1:7005 --key-file cluster.key \\
       --state db-2.state
   # Run on tokio, with a Unix socket and without authentication
@@ -89,7 +89,7 @@ file. SWIM_JOIN_FILE names a file with the value. The command line overrides the
 the file. `swim run --help` also lists the parameters of the protocol.
 
 Ctrl-C or SIGTERM makes the node leave the cluster, which usually takes under a second, and at most twice leave_timeout and 2 s: \
-8 s by default. A second signal stops it immediately. SIGHUP reloads the settings.";
+8 s by default. Its handlers then get up to 10 s for the remaining events. A second signal stops it immediately. SIGHUP reloads the settings.";
 
 const CONFIG_EXAMPLES: &str = "\
 Examples:
@@ -250,13 +250,8 @@ fn typed_command() -> Option<String> {
 }
 
 /// Options of Serf's commands, and their equivalents.
-const OPTION_SYNONYMS: [(&str, &str); 5] = [
-    ("coalesce", "no-coalesce"),
-    ("format", "json"),
-    ("log-level", "level"),
-    ("rpc-addr", "rpc"),
-    ("rpc-auth", "rpc-auth-file"),
-];
+const OPTION_SYNONYMS: [(&str, &str); 4] =
+    [("format", "json"), ("log-level", "level"), ("rpc-addr", "rpc"), ("rpc-auth", "rpc-auth-file")];
 
 /// Suggests an equivalent for an option with one hyphen, as programs in Go have them: `-tag role=web`. clap reads it as
 /// several options of one letter, and reports the first one.

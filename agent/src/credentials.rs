@@ -12,14 +12,15 @@ use std::str::FromStr;
 
 use base64ct::{Base64, Encoding};
 use clap::Args;
-use swim_core::{Ban, Identity, InvalidDocument, InvalidKey, Key, Keyring, Name, OperatorKey, Suite};
+use swim_core::{
+    Ban, BanOutcome, Identity, InvalidDocument, InvalidKey, Key, Keyring, Name, OperatorKey, Suite,
+};
 use swim_driver::internal::{parse_key, short_key_len};
 use zeroize::Zeroizing;
 
 use crate::clock::{self, show_date};
-use crate::files::{self, cannot_read, read_error, shown, write_new};
-use crate::problem::{Problem, StandardOutput, inform, warn};
-use crate::system;
+use crate::files::{self, cannot_read, read_error, shown, warn_if_readable, write_new};
+use crate::problem::{Problem, StandardOutput, inform};
 use crate::text::printable;
 
 /// Maximum size of a file, including comments.
@@ -69,6 +70,24 @@ pub(crate) fn read_bans(paths: &[PathBuf]) -> Result<Vec<Ban>, Problem> {
         }
     }
     Ok(bans)
+}
+
+/// Rejects bans that a node with this keyring would ignore.
+pub(crate) fn check_bans(keyring: &Keyring, bans: &[Ban]) -> Result<(), Problem> {
+    let mut keyring = keyring.clone();
+    for ban in bans {
+        let why = match keyring.ban(ban) {
+            BanOutcome::Untrusted => {
+                "this node has no identity that the same operator has signed; set identity, or remove the ban"
+            }
+            BanOutcome::Full => {
+                "a cluster has at most 256 bans; create a new operator's key, and sign new identities with it"
+            }
+            _ => continue,
+        };
+        return Err(Problem::usage(format!("bans: cannot ban {}: {why}", printable(ban.name().as_str()))));
+    }
+    Ok(())
 }
 
 fn files_in(folder: &Path) -> io::Result<Vec<PathBuf>> {
@@ -123,10 +142,7 @@ fn read_secret_document<T: FromStr<Err = InvalidDocument>>(
     kind: &DocumentKind,
 ) -> Result<T, Problem> {
     let document = read_document(file, kind)?;
-    if let Some(remedy) = fs::metadata(file).ok().and_then(|found| system::permissions_fix(file, &found)) {
-        let (name, file) = (kind.name, file.display());
-        warn(&format!("other users can read the {name} in {file}. To prevent this: {remedy}"));
-    }
+    warn_if_readable(file, kind.name);
     Ok(document)
 }
 
@@ -284,9 +300,7 @@ pub(crate) fn read_key_file(file: &Path) -> Result<Key, Problem> {
         }
     })?;
     let key = parse_key(&text).map_err(|error| malformed(&explain_key(&text, error)))?;
-    if let Some(remedy) = fs::metadata(file).ok().and_then(|found| system::permissions_fix(file, &found)) {
-        warn(&format!("other users can read the key in {}. To prevent this: {remedy}", file.display()));
-    }
+    warn_if_readable(file, "key");
     Ok(key)
 }
 
@@ -365,6 +379,20 @@ mod tests {
         let refused = Signer::at(key(), 946_684_800_000).map(drop).expect_err("it is 2000").to_string();
         let clocks = ["shows 2000-01-01T00:00:00Z, but", "created at 2027-01-15T08:00:00Z; set the clock"];
         assert!(clocks.iter().all(|clock| refused.contains(clock)), "{refused}");
+    }
+
+    #[test]
+    fn a_ban_beyond_the_limit_or_of_another_operator_is_refused() {
+        let (operator, name) = (OperatorKey::new([1; 32], 0), |name: &str| Name::new(name).expect("a name"));
+        let mut keyring = Keyring::sealed(Key::from_bytes([7; 32]));
+        keyring.set_identity(operator.identity(name("alice"), [2; 32], 1), true).expect("it has a key");
+        let bans: Vec<_> = (1..=257).map(|number| operator.ban(name(&format!("m{number}")), 2)).collect();
+        let refusal = |keyring, bans: &[Ban]| check_bans(keyring, bans).expect_err("a refusal").to_string();
+        // The error names the first ban that does not fit.
+        assert!(refusal(&keyring, &bans).contains("cannot ban m257: a cluster has at most 256"));
+        assert!(check_bans(&keyring, &bans[..1]).is_ok());
+        let foreign = OperatorKey::new([3; 32], 0).ban(name("bob"), 2);
+        assert!(refusal(&keyring, &[foreign]).contains("the same operator"));
     }
 
     #[test]

@@ -21,6 +21,9 @@ const INHERITED_MAX: usize = 256;
 /// Maximum size of the registers of all those members together, in bytes. The latest failures keep theirs.
 const REGISTER_BYTES_MAX: usize = 128 << 10;
 
+/// Number of probe intervals within which a cluster of any size suspects a member that has stopped.
+const DETECTION_INTERVALS: u32 = 10;
+
 /// Address of members on a Unix socket, which Serf does not support.
 pub(crate) const UNIX_SOCKET: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
 
@@ -106,6 +109,8 @@ struct Removed {
     epoch: Epoch,
     incarnation: Incarnation,
     removal: Removal,
+    /// Set while the member counts as alive. Unless it is suspected by then, the operator has named a running member.
+    lapses_at: Option<Instant>,
 }
 
 impl Removed {
@@ -135,7 +140,7 @@ impl Removal {
 impl Departures {
     /// Removes a member, and returns the event for subscribers. A member that is still considered alive, such as one
     /// that was killed a moment ago, is removed once it is [declared dead](Self::on_failed).
-    pub(crate) fn remove(&self, node: &Node, name: &str, prune: bool) -> Option<Fact> {
+    pub(crate) fn remove(&self, node: &Node, name: &str, prune: bool, now: Instant) -> Option<Fact> {
         let removal = if prune { Removal::Pruned } else { Removal::Left };
         let inherited = self.inherited_entry(name);
         self.retain_inherited(|failure, _| failure.name.as_str() != name);
@@ -149,13 +154,33 @@ impl Departures {
         let mut all = self.removed.lock();
         // Bounded by the number of members that the node remembers.
         all.retain(|name, _| node.member(name.as_str()).is_some());
-        all.insert(peer.name.clone(), Removed { epoch: peer.epoch, incarnation: peer.incarnation, removal });
+        let lapses_at =
+            (peer.state == State::Alive).then(|| now + node.config().probe_interval * DETECTION_INTERVALS);
+        all.insert(
+            peer.name.clone(),
+            Removed { epoch: peer.epoch, incarnation: peer.incarnation, removal, lapses_at },
+        );
         self.changes.fetch_add(1, Ordering::Relaxed);
         is_gone.then(|| removal.fact(peer))
     }
 
+    /// Drops the removal of a member that has been running for long after it.
+    pub(crate) fn on_suspected(&self, member: &Name, now: Instant) {
+        let mut all = self.removed.lock();
+        if all.get_mut(member).and_then(|removed| removed.lapses_at.take()).is_some_and(|at| at < now) {
+            all.remove(member);
+        }
+    }
+
     /// Returns the event that follows the failure of a member that was removed before it was declared dead.
-    pub(crate) fn on_failed(&self, member: &Peer) -> Option<Fact> {
+    pub(crate) fn on_failed(&self, node: &Node, member: &Peer, now: Instant) -> Option<Fact> {
+        // An exit is detected without a suspicion.
+        self.on_suspected(&member.name, now);
+        // The node revokes the dismissal of a member from which it has heard since.
+        if node.member(member.name.as_str()).is_some_and(|it| it.state() == State::Dead && !it.is_dismissed())
+        {
+            self.removed.lock().remove(&member.name);
+        }
         let removal = self.removed.lock().get(&member.name)?.of(member)?;
         Some(removal.fact(member.clone()))
     }

@@ -10,7 +10,8 @@ use swim_driver::internal::private;
 use swim_trace::RecordError;
 use zeroize::Zeroizing;
 
-use crate::problem::Problem;
+use crate::problem::{Problem, warn};
+use crate::system;
 
 pub(crate) use swim_driver::internal::{
     check_folder, folder_of, follow_links, remove, replace, with_suffix, write_error,
@@ -69,6 +70,14 @@ pub(crate) fn read(file: &Path, limit: usize) -> io::Result<Zeroizing<String>> {
         return Err(io::Error::other(format!("it is larger than {limit} bytes")));
     }
     decode(&bytes).ok_or_else(|| io::ErrorKind::InvalidData.into())
+}
+
+/// Warns if other users can read a file with a secret, such as a "key".
+pub(crate) fn warn_if_readable(file: &Path, secret: &str) {
+    let found = fs::metadata(file).ok().filter(fs::Metadata::is_file);
+    if let Some(remedy) = found.and_then(|found| system::permissions_fix(file, &found)) {
+        warn(&format!("other users can read the {secret} in {}. To prevent this: {remedy}", file.display()));
+    }
 }
 
 /// Returns the path for an error message, or a placeholder if a secret was probably given instead of a path.

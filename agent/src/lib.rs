@@ -41,6 +41,7 @@ mod mismatch;
 mod overrides;
 mod ports;
 mod problem;
+mod provenance;
 mod registers;
 mod reports;
 mod rpc;

@@ -88,7 +88,7 @@ impl<S: Subscriber> Layer<S> for ToFeed {
             return;
         };
         let text = Text::of(event);
-        let public = (!text.command.is_empty()).then(|| one_line(&text.public));
+        let public = (!text.command.is_empty() || !text.output.is_empty()).then(|| one_line(&text.public));
         feed.publish(Report::Log(LogLine { at: today(), level, text: one_line(&text.whole()), public }));
     }
 }

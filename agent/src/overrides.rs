@@ -41,7 +41,7 @@ pub(crate) struct Overrides {
 }
 
 impl Overrides {
-    /// Reads the files beside a state. Without a state file, changes last until the node ends.
+    /// Reads the files beside a state. Without a state file, tags last until the node ends, and keys cannot change.
     pub(crate) fn open(state: Option<&Path>) -> Result<Self, Problem> {
         Ok(Self { keys: KeyOverrides::open(state)?, tags: OwnTags::open(state) })
     }
@@ -50,6 +50,11 @@ impl Overrides {
 /// Fails if the path for the keys is in use by a file of another program.
 pub(crate) fn check(state: &Path) -> Result<(), Problem> {
     read_keys(&with_suffix(state, KEYS)).map(drop)
+}
+
+/// Returns the fingerprints of a node's keys after the changes by commands; none if there are no changes.
+pub(crate) fn changed_ring(state: &Path) -> Result<Vec<String>, Problem> {
+    Ok(read_keys(&with_suffix(state, KEYS))?.map(|(_, changes)| changes.ring).unwrap_or_default())
 }
 
 #[derive(Clone)]
@@ -82,7 +87,7 @@ impl KeyOverrides {
     }
 
     /// Applies the changes of commands to the keys of the settings. If the settings have changed since, their first key
-    /// seals, and keys that commands have installed only open frames.
+    /// seals, and keys that commands have installed only open frames. Those are dropped once the settings drop a key.
     pub(crate) fn apply(&self, configured: Keyring) -> Keyring {
         self.0.lock().apply(configured)
     }
@@ -119,6 +124,12 @@ impl KeyOverrides {
         change: impl FnOnce(&mut Keyring) -> Result<(), String>,
     ) -> Result<(), String> {
         let mut record = self.0.lock();
+        if record.file.is_none() {
+            return Err(
+                "its setting state is off, so a restart would undo the change; set state, or change key_file"
+                    .into(),
+            );
+        }
         let ring = handle.with(|talk, _| {
             let mut keyring = talk.node().keyring().clone();
             change(&mut keyring)?;
@@ -134,10 +145,17 @@ impl KeyRecord {
     fn apply(&mut self, mut keyring: Keyring) -> Keyring {
         let configured = fingerprints(&keyring);
         let is_unchanged = self.settings == configured;
+        let has_dropped_a_key = self.settings.iter().any(|key| !configured.contains(key));
         self.settings = configured;
         let changes = self.changes.clone().filter(|_| !self.settings.is_empty());
         let Some(changes) = changes else { return keyring };
-        for key in changes.installed.iter().filter_map(|text| read_key(text).ok()) {
+        // Files that only catch up with an earlier rotation by commands must not take the key that the cluster seals with.
+        let only_catches_up = self.settings.iter().all(|key| changes.ring.contains(key));
+        let is_kept = |key: &Key| {
+            !has_dropped_a_key
+                || only_catches_up && changes.ring.first() == Some(&key.fingerprint().to_string())
+        };
+        for key in changes.installed.iter().filter_map(|text| read_key(text).ok()).filter(is_kept) {
             match keyring.install(key) {
                 Ok(_) | Err(KeyringError::AlreadyInstalled) => {}
                 Err(error) => warn(&format!("a key that a command has installed is not used: {error}")),
@@ -236,4 +254,50 @@ fn read_keys(file: &Path) -> Result<Option<(Vec<String>, KeyChanges)>, Problem> 
         }
     }
     Ok(Some((settings, changes)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn text(number: u8) -> String {
+        format!("{number:02x}").repeat(32)
+    }
+
+    fn keyring(numbers: &[u8]) -> Keyring {
+        let mut keys = numbers.iter().map(|&number| Key::from_bytes([number; 32]));
+        let mut keyring = Keyring::sealed(keys.next().expect("a key"));
+        for key in keys {
+            keyring.install(key).expect("another id");
+        }
+        keyring
+    }
+
+    /// Starts with key 1 in the files. Commands leave the node with `ring`, and then the files change in each round.
+    fn assert_rounds(ring: &[u8], rounds: &[(&[u8], &[u8])]) {
+        let installed = ring.iter().filter(|&&key| key != 1).map(|&key| Zeroizing::new(text(key))).collect();
+        let changes = Some(KeyChanges { ring: fingerprints(&keyring(ring)), installed });
+        let mut record = KeyRecord { file: None, settings: fingerprints(&keyring(&[1])), changes };
+        for (files, expected) in rounds {
+            assert_eq!(
+                fingerprints(&record.apply(keyring(files))),
+                fingerprints(&keyring(expected)),
+                "{files:?}"
+            );
+        }
+    }
+
+    #[test]
+    fn an_installed_key_is_dropped_with_the_old_key_of_a_rotation_in_the_files() {
+        assert_rounds(
+            &[2, 1],
+            &[(&[1], &[2, 1]), (&[1, 3], &[1, 3, 2]), (&[3, 1], &[3, 1, 2]), (&[3], &[3])],
+        );
+        assert_rounds(&[2, 1], &[(&[3], &[3])]);
+    }
+
+    #[test]
+    fn files_that_catch_up_with_an_earlier_rotation_keep_the_key_that_the_cluster_seals_with() {
+        assert_rounds(&[3, 2], &[(&[2], &[2, 3])]);
+    }
 }

@@ -1,7 +1,7 @@
 //! Output for the user of the program: errors that end it, warnings, and results of commands.
 
 use std::convert::Infallible;
-use std::io::{self, Stdout, Write};
+use std::io::{self, Write};
 use std::process::ExitCode;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -9,7 +9,6 @@ use std::sync::mpsc::{self, Receiver, SyncSender};
 use std::thread;
 use std::time::Duration;
 
-use anstream::AutoStream;
 use anstyle::{AnsiColor, Style};
 use serde_json::{Value, json};
 use swim_driver::internal::StateError;
@@ -17,7 +16,7 @@ use swim_driver::internal::StateError;
 use crate::clock::{Clock, today};
 use crate::json;
 use crate::sync::Mutex;
-use crate::system::Priority;
+use crate::system::{self, Priority};
 use crate::text::count;
 
 /// Error that ends the program. The text includes a remedy.
@@ -44,6 +43,11 @@ impl Problem {
 
     pub(crate) fn failed(text: impl Into<String>) -> Self {
         Self::Failed(text.into())
+    }
+
+    /// The node cannot know the answer now: exit code 75, `EX_TEMPFAIL`.
+    pub(crate) fn try_later(text: impl Into<String>) -> Self {
+        Self::Status(75, Some(text.into()))
     }
 
     /// Converts an error of a write to standard output.
@@ -134,7 +138,7 @@ pub(crate) fn print(priority: Priority, kind: &str, text: &str, line: impl FnOnc
 
 fn write_message(line: &str) {
     // An error could only be reported here.
-    let _ = anstream::stderr().write_all(line.as_bytes());
+    let _ = system::styled(io::stderr()).write_all(line.as_bytes());
 }
 
 /// Maximum number of lines that wait for standard error. Further ones are dropped.
@@ -195,12 +199,12 @@ fn flush_messages() {
 
 /// Standard output. Colours are removed unless it is a terminal, and with `NO_COLOR`.
 pub(crate) struct StandardOutput {
-    stdout: AutoStream<Stdout>,
+    stdout: Box<dyn Write + Send>,
 }
 
 impl StandardOutput {
     pub(crate) fn open() -> Self {
-        Self { stdout: anstream::stdout() }
+        Self { stdout: Box::new(system::styled(io::stdout())) }
     }
 
     /// Writes and flushes one line.

@@ -15,7 +15,7 @@ use std::time::{Duration, SystemTime};
 use adapter_std::epoch_now;
 use swim_core::{
     ClusterId, Config, Fact, IDENTITY, Instant, Keyring, Local, Member, Membership, Name, Node,
-    REGISTER_BYTES_MAX, RegisterError, SetRegisters, State, ZONE, read_zone,
+    REGISTER_BYTES_MAX, REGISTERS_MAX, RegisterError, SetRegisters, State, ZONE, read_zone,
 };
 
 use crate::clock::today;
@@ -30,6 +30,9 @@ pub(crate) const MAINTENANCE: &str = "maintenance";
 const MAINTENANCE_OF: &str = "maintenance/";
 /// Prefix of registers about services.
 pub(crate) const SERVICE_PREFIX: &str = "service/";
+
+/// Maximum number of tags. The version and the topics of a node take the other registers.
+const TAGS_MAX: usize = REGISTERS_MAX - 2;
 
 const OWN_VERSION: &str = env!("CARGO_PKG_VERSION");
 /// Bytes that the version leaves free for the topics of the member, which may increase.
@@ -92,7 +95,7 @@ impl Maintenance {
         // Members must agree on whether a tag is a maintenance, so its time has one form: that of RFC 3339, in UTC.
         let has_seconds = until.as_bytes().get(16) == Some(&b':');
         let is_utc = until.ends_with('Z') || until.ends_with("+00:00");
-        let (until, _) = parse_date(until).filter(|_| has_seconds && is_utc)?;
+        let until = parse_date(until).filter(|_| has_seconds && is_utc)?;
         Some(Self { until, reason: reason.into() })
     }
 
@@ -311,6 +314,11 @@ pub(crate) fn set<M>(node: &mut M, now: Instant, key: &str, value: &str) -> Resu
 where
     M: Membership + SetRegisters,
 {
+    let local = node.node().local();
+    let tags = local.listed_registers().filter(|(key, _)| is_tag(key)).count();
+    if tags >= TAGS_MAX && local.register(key).is_none() {
+        return Err(RegisterError::Full);
+    }
     with_room(node, now, |node| node.set(now, key, value.as_bytes()))
 }
 
@@ -352,7 +360,9 @@ fn refused(key: &str, error: &RegisterError) -> String {
 
 /// Describes an error for operators, who know registers as tags.
 pub(crate) fn describe(error: &impl fmt::Display) -> String {
-    error.to_string().replace("register", "tag").replace("in sum", "in total")
+    let text =
+        error.to_string().replace(&format!("{REGISTERS_MAX} registers"), &format!("{TAGS_MAX} registers"));
+    text.replace("register", "tag").replace("in sum", "in total")
 }
 
 /// Returns a node that never runs.
@@ -496,15 +506,14 @@ mod tests {
     #[test]
     fn the_version_is_published_only_if_there_is_room() {
         let mut node = idle_node().expect("a node");
-        let mut registers: Registers =
-            (0..REGISTERS_MAX).map(|number| (format!("key-{number}"), "v".into())).collect();
-        assert_eq!(apply(&mut node, Instant::ZERO, &registers), Ok(()));
+        let tags = |count: usize, bytes: usize| -> Registers {
+            (0..count).map(|number| (format!("key-{number}"), "v".repeat(bytes))).collect()
+        };
+        assert_eq!(apply(&mut node, Instant::ZERO, &tags(15, 512)), Ok(()));
         assert_eq!(node.local().register(VERSION), None);
-        let (key, value) = registers.pop_last().expect("a register");
-        assert_eq!(apply(&mut node, Instant::ZERO, &registers), Ok(()));
+        assert_eq!(apply(&mut node, Instant::ZERO, &tags(TAGS_MAX, 1)), Ok(()));
+        assert_eq!(set(&mut node, Instant::ZERO, "more", "v"), Err(RegisterError::Full));
         assert_eq!(node.local().register(VERSION), Some(OWN_VERSION.as_bytes()));
-        assert_eq!(set(&mut node, Instant::ZERO, &key, &value), Ok(()));
-        assert_eq!(node.local().register(VERSION), None);
     }
 
     #[test]

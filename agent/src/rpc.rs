@@ -5,11 +5,11 @@ use std::io;
 use std::path::{self, Path, PathBuf};
 
 use serf_rpc::{Right, Token};
-use swim_core::Name;
+use swim_core::ClusterId;
 
 use crate::endpoint::{Endpoint, is_switch, parse_endpoint, parse_own};
-use crate::files::{self, cannot_read, shown, unquoted};
-use crate::problem::{Problem, warn};
+use crate::files::{self, cannot_read, shown, unquoted, warn_if_readable};
+use crate::problem::Problem;
 use crate::system;
 use crate::text::hexadecimal;
 
@@ -60,6 +60,26 @@ pub(crate) fn show(rpc: &Rpc) -> Option<String> {
     }
 }
 
+/// Tokens that a node requires of its clients.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Auth {
+    File(PathBuf),
+    /// The operator has chosen to let every local user command the node.
+    None,
+}
+
+impl Auth {
+    /// Value of the setting for [`Self::None`].
+    pub(crate) const NONE: &str = "none";
+
+    pub(crate) fn file(&self) -> Option<&Path> {
+        match self {
+            Self::File(file) => Some(file),
+            Self::None => None,
+        }
+    }
+}
+
 /// A line of a token file: `TOKEN`, or `NAME RIGHT TOKEN`.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct TokenLine<'a> {
@@ -82,10 +102,12 @@ pub(crate) fn read_tokens(file: &Path) -> Result<Vec<Token>, Problem> {
 
 /// Reads the token that a command sends: the one with the most rights.
 pub(crate) fn read_token(file: &Path) -> Result<String, Problem> {
-    read_lines(file, |lines| {
+    let token = read_lines(file, |lines| {
         let most = lines.iter().max_by_key(|line| line.right);
         most.map(|line| line.token.into()).unwrap_or_default()
-    })
+    })?;
+    warn_if_readable(file, "token");
+    Ok(token)
 }
 
 fn read_lines<T>(file: &Path, convert: impl FnOnce(&[TokenLine<'_>]) -> T) -> Result<T, Problem> {
@@ -96,102 +118,64 @@ fn read_lines<T>(file: &Path, convert: impl FnOnce(&[TokenLine<'_>]) -> T) -> Re
     Ok(convert(&lines))
 }
 
-/// Parses the lines of a token file. A token may contain spaces if it is the only one. Otherwise, comments are skipped.
+/// Parses a token file: one token alone, or a line `NAME RIGHT TOKEN` for each client. A word that begins with `#` starts
+/// a comment. Errors quote no line, because it may contain a token.
 pub(crate) fn parse_lines(text: &str) -> Result<Vec<TokenLine<'_>>, String> {
-    let alone = |token| TokenLine { name: None, right: Right::All, token };
     // Some editors end lines with a carriage return alone.
     let all = text.lines().flat_map(|line| line.split('\r'));
-    let texts = (1..).zip(all.map(unquoted)).filter(|(_, line)| !line.is_empty());
-    let (comments, texts): (Vec<_>, Vec<_>) = texts.partition(|(_, line)| is_comment(line));
-    let lines = match texts[..] {
-        [] if comments.len() == 1 => {
-            let (_, only) = comments[0];
-            vec![parse_named(only).unwrap_or(alone(only))]
-        }
-        [] => return Err("it is empty; write a token into it".into()),
-        [(_, only)] => {
-            if let Some((word, right)) = mistyped_right(only) {
-                warn(&format!(
-                    "the only line of the token file is taken as one token with all rights. If it is meant as NAME RIGHT \
-                     TOKEN, replace {word} with {right}"
-                ));
+    let texts: Vec<_> = (1..).zip(all.map(words)).filter(|(_, words)| !words.is_empty()).collect();
+    let mut lines: Vec<TokenLine<'_>> = Vec::new();
+    for (number, words) in &texts {
+        let line = match words[..] {
+            [token] if texts.len() == 1 => Some(TokenLine { name: None, right: Right::All, token }),
+            [name, right, token] => {
+                let right = RIGHTS.into_iter().find(|(word, _)| *word == right);
+                right.map(|(_, right)| TokenLine { name: Some(name), right, token })
             }
-            vec![parse_named(only).unwrap_or(alone(only))]
+            _ => None,
+        };
+        let Some(line) = line.filter(|line| !is_markup(line.token)) else {
+            return Err(format!(
+                "line {number} is neither NAME RIGHT TOKEN, where RIGHT is read, events, send or all, nor the only \
+                 token of the file; a token has no spaces, and a comment begins with #"
+            ));
+        };
+        if lines.iter().any(|other| other.token == line.token) {
+            return Err("it contains a token twice; give each client its own".into());
         }
-        _ => {
-            let is_word = |text: &str| !text.contains(char::is_whitespace);
-            let line = |(number, text)| {
-                let line = parse_named(text).or_else(|| is_word(text).then(|| alone(text)));
-                // The error does not quote the line, which may contain a token.
-                line.ok_or_else(|| {
-                    format!(
-                        "line {number} is neither a token nor NAME RIGHT TOKEN, where RIGHT is read, events, send or all"
-                    )
-                })
-            };
-            texts.into_iter().map(line).collect::<Result<_, _>>()?
-        }
-    };
-    if let Some(text) = mistaken_comment(&lines) {
-        warn(text);
+        lines.push(line);
     }
-    let is_duplicate =
-        |line: &TokenLine<'_>| lines.iter().filter(|other| other.token == line.token).count() > 1;
-    match lines.iter().any(is_duplicate) {
-        true => Err("it contains a token twice; give each client its own".into()),
-        false => Ok(lines),
+    if lines.is_empty() {
+        return Err("it is empty, apart from comments, which begin with #; write a token into it".into());
     }
+    Ok(lines)
 }
 
-fn parse_named(line: &str) -> Option<TokenLine<'_>> {
-    let words: Vec<_> = line.split_whitespace().collect();
-    let [name, right, token] = words[..] else { return None };
-    let (_, right) = RIGHTS.into_iter().find(|(word, _)| *word == right)?;
-    Some(TokenLine { name: Some(name), right, token })
+fn words(line: &str) -> Vec<&str> {
+    unquoted(line).split_whitespace().take_while(|word| !word.starts_with('#')).map(unquoted).collect()
 }
 
-/// A single word such as `#x7Kq` is no comment, because a generated token may begin with `#`.
-fn is_comment(line: &str) -> bool {
-    line.starts_with('#') && (line.contains(char::is_whitespace) || line.trim_matches('#').is_empty())
+/// Whether a word is a heading, a rule, a comment of another format or a placeholder, which anybody could guess.
+fn is_markup(word: &str) -> bool {
+    let is_between = |open, close| word.starts_with(open) && word.ends_with(close);
+    let is_label = |text: &str| text.chars().all(char::is_alphabetic);
+    !word.contains(char::is_alphanumeric)
+        || [("[", ']'), ("<", '>'), ("${", '}'), ("{{", '}')]
+            .into_iter()
+            .any(|(open, close)| is_between(open, close))
+        || word.strip_suffix(':').or(word.strip_prefix(';')).or(word.strip_prefix("//")).is_some_and(is_label)
 }
 
-/// Returns a warning for a line that looks like a comment, but grants access. It does not quote the line.
-fn mistaken_comment(lines: &[TokenLine<'_>]) -> Option<&'static str> {
-    match lines {
-        [only] if only.name.is_none() && is_comment(only.token) => Some(
-            "the only line of the token file looks like a comment, but is taken as a token with all rights. If it is a \
-             comment, add a random token",
-        ),
-        [only] if only.name.is_some_and(|name| name.starts_with('#')) => Some(
-            "the only line of the token file looks like a comment, but its token stays valid. To revoke it, add a line \
-             with another token",
-        ),
-        [_, _, ..] if lines.iter().any(|line| line.name.is_none() && line.token.starts_with('#')) => Some(
-            "a word after # in the token file is a token with all rights. Put a space after the # of a comment",
-        ),
-        _ => None,
-    }
-}
-
-/// Returns the second of three words and the right that it is probably meant to be.
-fn mistyped_right(line: &str) -> Option<(&str, &'static str)> {
-    let words: Vec<_> = line.split_whitespace().collect();
-    let [_, word, _] = words[..] else { return None };
-    let is_near = |right: &&str| strsim::damerau_levenshtein(&word.to_lowercase(), right) <= 1;
-    let right = RIGHTS.map(|(right, _)| right).into_iter().find(is_near)?;
-    (right != word).then_some((word, right))
-}
-
-/// Returns the name of a node's socket without the extension.
-pub(crate) fn stem(name: &Name) -> String {
+/// Encodes the name of a node or a cluster as the name of a file, without an extension.
+pub(crate) fn stem(name: &str) -> String {
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
-    let bytes = name.as_str().bytes();
+    let bytes = name.bytes();
     let written: String = bytes
         .map(|byte| if is_plain(byte) { char::from(byte).to_string() } else { format!("%{byte:02X}") })
         .collect();
     match written.get(..NAME_MAX) {
         Some(start) if written.len() > NAME_MAX => {
-            format!("{start}-{}", hexadecimal(name.id().as_bytes()))
+            format!("{start}-{}", hexadecimal(ClusterId::from_name(name).as_bytes()))
         }
         _ => written.trim_start_matches('.').into(),
     }
@@ -213,7 +197,11 @@ pub(crate) fn find_sockets() -> Vec<PathBuf> {
         found.sort();
         found
     };
-    system::all_socket_folders().iter().flat_map(sockets_in).collect()
+    system::all_socket_folders()
+        .iter()
+        .filter(|folder| system::is_trusted_folder(folder))
+        .flat_map(sockets_in)
+        .collect()
 }
 
 /// Finds a directory with sockets that this user may not open.
@@ -233,70 +221,50 @@ mod tests {
 
     #[test]
     fn a_socket_has_a_short_name_without_special_characters() {
-        let stem = |name: &str| stem(&Name::new(name).expect("a name"));
         assert_eq!(stem("web-1.example"), "web-1.example");
         assert_eq!(stem("../a b\n"), "%2Fa%20b%0A");
         let (long, other) = (stem(&"é".repeat(100)), stem(&format!("{}e", "é".repeat(99))));
         assert!(long != other && long.len() < 70, "{long}");
     }
 
+    fn tokens(text: &str) -> Result<Vec<(Right, &str)>, String> {
+        parse_lines(text).map(|lines| lines.iter().map(|line| (line.right, line.token)).collect())
+    }
+
     #[test]
-    fn a_token_may_have_a_name_and_a_right() {
-        let alone = |token| TokenLine { name: None, right: Right::All, token };
-        for lone in ["s3cret", "correct horse staple", "four words and more"] {
-            assert_eq!(parse_lines(&format!("\n{lone}\r\n")), Ok(vec![alone(lone)]));
+    fn a_file_has_one_token_or_a_line_for_each_client() {
+        for lone in ["s3cret", "a#b", "//x7Kq+Zw==", "[x7Kq"] {
+            assert_eq!(tokens(&format!("\n{lone}\r\n")), Ok(vec![(Right::All, lone)]));
         }
         let ci = TokenLine { name: Some("ci"), right: Right::Send, token: "t0ken" };
-        assert_eq!(parse_lines("ci  send\tt0ken"), Ok(vec![ci]));
-        assert_eq!(parse_lines("# s3cret"), Ok(vec![alone("# s3cret")]));
-        let lines =
-            parse_lines("# read by all\ns3cret\n\nci send t0ken\nci read other\n").expect("three tokens");
+        assert_eq!(parse_lines("ci  send\t\"t0ken\""), Ok(vec![ci]));
+        assert_eq!(tokens("ops all a1\n\nci read b2\n"), Ok(vec![(Right::All, "a1"), (Right::Read, "b2")]));
+    }
+
+    #[test]
+    fn a_comment_grants_nothing() {
         assert_eq!(
-            lines.iter().map(|line| line.right).collect::<Vec<_>>(),
-            [Right::All, Right::Send, Right::Read]
+            tokens("#ops\n# Tokens\n####\n#ci send old\nops all new\n"),
+            Ok(vec![(Right::All, "new")])
         );
-        for (text, why) in [
-            (" \n", "it is empty"),
-            ("s3cret\nci sned t0ken", "line 2 is neither a token nor NAME RIGHT TOKEN"),
-            ("s3cret\nci send s3cret", "it contains a token twice"),
-        ] {
-            assert!(
-                parse_lines(text).is_err_and(|error| error.starts_with(why) && !error.contains("t0ken")),
-                "{text}"
-            );
+        assert_eq!(tokens("dash read t0ken # for the wall"), Ok(vec![(Right::Read, "t0ken")]));
+        assert_eq!(tokens("s3cret #note"), Ok(vec![(Right::All, "s3cret")]));
+        for text in [" \n", "#ops", "# tokens of clients", "#ci read t0ken"] {
+            assert!(tokens(text).is_err_and(|why| why.starts_with("it is empty")), "{text}");
         }
     }
 
     #[test]
-    fn a_comment_beside_a_token_grants_nothing() {
-        let tokens = |text| parse_lines(text).map(|lines| lines.iter().map(|it| it.token).collect());
-        assert_eq!(tokens("# Tokens\n#\n####\n#ci send old\nops all new\n"), Ok(vec!["new"]));
-        assert_eq!(tokens("#x7Kq\nops all new"), Ok(vec!["#x7Kq", "new"]));
-        assert!(tokens("#\n#ci send old").is_err());
-    }
-
-    #[test]
-    fn commenting_out_the_only_client_does_not_raise_its_rights() {
-        let ci = TokenLine { name: Some("#ci"), right: Right::Read, token: "t0ken" };
-        assert_eq!(parse_lines("#ci read t0ken\n"), Ok(vec![ci]));
-    }
-
-    #[test]
-    fn a_line_that_looks_like_a_comment_but_grants_access_is_recognised() {
-        let warns = |text| mistaken_comment(&parse_lines(text).expect("tokens")).is_some();
-        for text in ["s3cret\n#clients", "#ci all t0ken", "# tokens of clients", "# ci read t0ken"] {
-            assert!(warns(text), "{text}");
+    fn a_doubtful_line_is_refused_by_its_number() {
+        let lone =
+            ["[tokens]", "---", "tokens:", ";ops", "//ops", "${TOKEN}", "<token>", "Tokens of clients"];
+        let named =
+            ["ci raed t0ken", "ci read", "ci read t0ken more", "ci all ${TOKEN}", "ops\nci read t0ken"];
+        for text in lone.into_iter().chain(named) {
+            let why = tokens(&format!("# a comment\n{text}")).expect_err(text);
+            assert!(why.starts_with("line 2 is neither") && !why.contains("t0ken"), "{why}");
         }
-        for text in ["s3cret\n# ci all t0ken", "# clients\nci all #t0ken", "#s3cret"] {
-            assert!(!warns(text), "{text}");
-        }
-    }
-
-    #[test]
-    fn a_mistyped_right_is_recognised() {
-        assert_eq!(mistyped_right("mon raed 77c1"), Some(("raed", "read")));
-        assert_eq!(mistyped_right("mon Send 77c1"), Some(("Send", "send")));
-        assert_eq!(["mon read 77c1", "correct horse staple", "a b"].map(mistyped_right), [None; 3]);
+        assert!(tokens("a all s3cret\nb send s3cret").is_err_and(|why| why.contains("a token twice")));
     }
 
     #[test]

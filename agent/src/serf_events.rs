@@ -24,6 +24,9 @@ pub(crate) enum SerfEvent {
         change: Change,
         members: Vec<Entry>,
     },
+    /// These members have changed in the burst of their join, which contains the change. Only subscribers that receive
+    /// no joins get this event, as an update.
+    UpdateInJoin(Vec<Entry>),
     User(UserEvent),
     /// Any subscriber may answer.
     Query(Arc<Query>),
@@ -107,6 +110,8 @@ async fn convert(events: &Hub<SerfEvent>, reports: &Queue<Report>, clock: Clock)
 /// A burst ends after this time without an event, or when it has lasted for `BURST_MAX`.
 const BURST_GAP: Duration = Duration::from_secs(1);
 const BURST_MAX: Duration = Duration::from_secs(3);
+/// Time in which the first tags of a member follow its join. They arrive in the same packets.
+const FIRST_TAGS_TIME: Duration = Duration::from_millis(20);
 /// Time without another failure after which the failed members of an unreachable zone are reported.
 const ZONE_GAP: Duration = Duration::from_secs(20);
 
@@ -129,6 +134,10 @@ struct MemberChange {
     member: Entry,
     /// How the published process has ended before the last change, and its last state.
     end: Option<(Change, Entry)>,
+    /// Time of the last change, apart from updates that a join has absorbed.
+    since: Duration,
+    /// Whether such an update was more than the arrival of the first tags.
+    has_changed_since_join: bool,
 }
 
 /// Times of the first and the last event.
@@ -230,20 +239,31 @@ impl Coalescer {
     fn add_change(&mut self, change: Change, member: Entry, now: Duration) {
         Burst::extend(&mut self.change_burst, now);
         let name = member.peer.name.clone();
+        // Updates with the registers of a new member follow its join immediately.
+        if change == Change::Update
+            && let Some(join) = self.changes.get_mut(&name).filter(|earlier| earlier.last == Change::Join)
+        {
+            let only_adds =
+                join.member.registers.iter().all(|(key, value)| member.registers.get(key) == Some(value));
+            join.has_changed_since_join |= !only_adds || now > join.since + FIRST_TAGS_TIME;
+            join.member = member;
+            return;
+        }
         let (last, end) = match (self.changes.remove(&name), change) {
             (None, _) => (change, None),
-            // Updates with the registers of a new member follow its join immediately.
-            (Some(MemberChange { last: Change::Join, end, .. }), Change::Update) => (Change::Join, end),
             (
-                Some(MemberChange { last: Change::Leave, member, end: None | Some((Change::Failed, _)) }),
+                Some(MemberChange {
+                    last: Change::Leave, member, end: None | Some((Change::Failed, _)), ..
+                }),
                 _,
             ) => (change, Some((Change::Leave, member))),
-            (Some(MemberChange { last: Change::Failed, member, end: None }), _) => {
+            (Some(MemberChange { last: Change::Failed, member, end: None, .. }), _) => {
                 (change, Some((Change::Failed, member)))
             }
             (Some(MemberChange { end, .. }), _) => (change, end),
         };
-        self.changes.insert(name, MemberChange { last, member, end });
+        self.changes
+            .insert(name, MemberChange { last, member, end, since: now, has_changed_since_join: false });
     }
 
     /// Returns the time at which [`take_due`](Self::take_due) has events, unless more are added.
@@ -282,8 +302,13 @@ impl Coalescer {
     fn take_changes(&mut self) -> Vec<SerfEvent> {
         self.change_burst = None;
         let mut groups: Vec<(Change, Vec<Entry>)> = Vec::new();
+        let mut updated = Vec::new();
         for change in std::mem::take(&mut self.changes).into_values() {
+            let has_changed_since_join = change.has_changed_since_join;
             for (change, member) in self.publish(change) {
+                if change == Change::Join && has_changed_since_join {
+                    updated.push(member.clone());
+                }
                 match groups.iter_mut().find(|(group, _)| *group == change) {
                     Some((_, members)) => members.push(member),
                     None => groups.push((change, vec![member])),
@@ -292,11 +317,12 @@ impl Coalescer {
         }
         // A member that has departed, and has then returned or been pruned, is in two groups. Its departure is first.
         groups.sort_by_key(|(change, _)| (is_present(*change), *change == Change::Reap));
-        groups.into_iter().map(|(change, members)| SerfEvent::Members { change, members }).collect()
+        let events = groups.into_iter().map(|(change, members)| SerfEvent::Members { change, members });
+        events.chain((!updated.is_empty()).then_some(SerfEvent::UpdateInJoin(updated))).collect()
     }
 
     /// Returns the events that lead subscribers from the last published change of a member to this one.
-    fn publish(&mut self, MemberChange { last, member, end }: MemberChange) -> Vec<(Change, Entry)> {
+    fn publish(&mut self, MemberChange { last, member, end, .. }: MemberChange) -> Vec<(Change, Entry)> {
         let name = member.peer.name.clone();
         let before = self.published.remove(&name);
         if last != Change::Reap {
@@ -453,6 +479,7 @@ mod tests {
                 names.fold(change.as_str().to_owned(), |text, name| text + &*name)
             }
             SerfEvent::User(event) => format!("{} {}", event.name, String::from_utf8_lossy(&event.payload)),
+            SerfEvent::UpdateInJoin(members) => format!("update of {}", members[0].peer.name),
             SerfEvent::Query(_) => "query".into(),
             SerfEvent::Channel(_) => "channel".into(),
             SerfEvent::Trouble { .. } => "trouble".into(),
@@ -477,6 +504,15 @@ mod tests {
         );
         let forgotten = report("a", |peer| Fact::Forgotten { member: peer.name });
         assert_eq!(coalesced(&mut coalescer, &[forgotten]), ["member-reap a"]);
+    }
+
+    #[test]
+    fn a_change_soon_after_a_join_is_also_an_update() {
+        let mut coalescer = Coalescer::default();
+        for (report, millis) in [(joined("a"), 0), (joined("b"), 0), (updated("b"), 1), (updated("a"), 300)] {
+            coalescer.add(&report, Duration::from_millis(millis));
+        }
+        assert_eq!(words(&coalescer.take_due(2 * SECOND)), ["member-join a b", "update of a"]);
     }
 
     #[test]

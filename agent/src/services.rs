@@ -100,9 +100,22 @@ impl Publisher {
             self.handle.with_node(|node| node.local().register(&key).and_then(ServiceStatus::parse));
         let healthy = ServiceStatus { port: service.port, failing: None };
         let mut health = Health::new(published == Some(healthy));
+        let mut has_failed = false;
         loop {
             let next = self.clock.now() + interval;
-            let Some(result) = check_once(&service.check, self.clock, stop) else { return };
+            let Some((result, wrote)) = check_once(&service.check, self.clock, stop) else { return };
+            // Once for each series of failures, because the output may differ each time.
+            if let Err(cause) = &result
+                && !has_failed
+                && !wrote.is_empty()
+            {
+                tracing::warn!(
+                    wrote = wrote.as_str(),
+                    "the check of the service {} failed with {cause}",
+                    service.name
+                );
+            }
+            has_failed = result.is_err();
             health.record(result);
             let now = ServiceStatus { port: service.port, failing: health.failing().map(Into::into) };
             self.publish(&key, &now);
@@ -205,14 +218,22 @@ impl Health {
     }
 }
 
-/// Runs a check. Returns `None` if the worker is stopped first.
-fn check_once(check: &Check, clock: Clock, stop: &StopSignal) -> Option<Result<(), String>> {
+/// Runs a check. Returns its result, which all members read, and the last line of a command, which may contain secrets.
+/// Returns `None` if the worker is stopped first.
+fn check_once(check: &Check, clock: Clock, stop: &StopSignal) -> Option<(Result<(), String>, String)> {
+    let mut wrote = String::new();
     let result = match check {
-        Check::Command(command) => command_result(command, clock, stop),
+        Check::Command(command) => match run_check(command, TIMEOUT, clock, || stop.is_set()) {
+            Ok(result) => {
+                wrote = result.last_line();
+                command_result(&result)
+            }
+            Err(error) => Err(describe(&error)),
+        },
         Check::Tcp(host) => with_timeout(async { connect(host).await.map(drop) }, stop)?,
         Check::Http { host, target } => with_timeout(get(host, target), stop)?,
     };
-    (!stop.is_set()).then_some(result)
+    (!stop.is_set()).then_some((result, wrote))
 }
 
 fn with_timeout(
@@ -228,14 +249,12 @@ fn with_timeout(
     block_on(response.or(ended))
 }
 
-fn command_result(command: &str, clock: Clock, stop: &StopSignal) -> Result<(), String> {
-    let result = run_check(command, TIMEOUT, clock, || stop.is_set()).map_err(|error| describe(&error))?;
-    let CommandOutcome::Exited(status) = result.outcome else { return Err(TIMED_OUT.into()) };
-    if status.success() {
-        return Ok(());
+fn command_result(result: &CommandResult) -> Result<(), String> {
+    match result.outcome {
+        CommandOutcome::Exited(status) if status.success() => Ok(()),
+        CommandOutcome::Exited(status) => Err(status.to_string()),
+        CommandOutcome::TimedOut => Err(TIMED_OUT.into()),
     }
-    let last_line = CommandResult::last_line(&result);
-    Err(if last_line.is_empty() { status.to_string() } else { last_line })
 }
 
 async fn connect(host: &Host) -> Result<TcpStream, String> {

@@ -362,7 +362,7 @@ fn a_member_whose_address_another_one_takes_over_has_failed() {
     });
     assert_eq!([0, 1].map(|host| hosts.shown(host)), [["failed n2"]; 2]);
     for (id, (_, departures)) in &hosts.evidence {
-        departures.remove(hosts.cluster.machines().get(*id).expect("it runs"), "n2", false);
+        departures.remove(hosts.cluster.machines().get(*id).expect("it runs"), "n2", false, Instant::ZERO);
     }
     hosts.run(1, |_, _| {});
     hosts.expect_no_troubles("after force-leave");

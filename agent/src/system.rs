@@ -3,7 +3,7 @@
 
 use std::env;
 use std::fs::{self, File, Metadata};
-use std::io;
+use std::io::{self, Write};
 use std::os::fd::AsFd;
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
@@ -12,6 +12,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
+use anstream::AutoStream;
+use anstream::stream::RawStream;
 use rustix::event::{PollFd, PollFlags, poll};
 use rustix::fs::{FileType, fstat};
 use rustix::io::Errno;
@@ -68,6 +70,39 @@ pub(crate) fn wait_until_pipe_closed() -> bool {
     let mut pipe = [PollFd::new(&stdout, PollFlags::HUP)];
     while poll(&mut pipe, None) == Err(Errno::INTR) {}
     pipe[0].revents().intersects(PollFlags::ERR | PollFlags::HUP)
+}
+
+/// An output whose writes wait for room, even if another process has made it non-blocking, as Node.js does.
+pub(crate) struct Blocking<W>(pub(crate) W);
+
+impl<W: Write + AsFd> Blocking<W> {
+    fn retry<T>(&mut self, call: impl Fn(&mut W) -> io::Result<T>) -> io::Result<T> {
+        loop {
+            match call(&mut self.0) {
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
+                    // The next attempt reports an error.
+                    let _ = poll(&mut [PollFd::new(&self.0, PollFlags::OUT)], None);
+                }
+                result => return result,
+            }
+        }
+    }
+}
+
+impl<W: Write + AsFd> Write for Blocking<W> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.retry(|output| output.write(bytes))
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.retry(W::flush)
+    }
+}
+
+/// Returns standard output or standard error as a [`Blocking`] output that removes colours unless they are wanted.
+pub(crate) fn styled(output: impl RawStream + AsFd + Send + 'static) -> impl Write + Send {
+    let choice = AutoStream::choice(&output);
+    AutoStream::new(Box::new(Blocking(output)) as Box<dyn Write + Send>, choice)
 }
 
 pub(crate) fn link(folder: &Path, link: &Path) -> io::Result<()> {
@@ -304,6 +339,25 @@ pub(crate) fn create_private_folder(folder: &Path) -> bool {
         .is_ok_and(|found| found.is_dir() && found.uid() == geteuid().as_raw() && found.mode() & 0o022 == 0)
 }
 
+/// Whether only this user, or a service to which root has given the directory, can have put a socket into it.
+pub(crate) fn is_trusted_folder(folder: &Path) -> bool {
+    let owner = |folder: &Path| {
+        let found =
+            fs::symlink_metadata(folder).ok().filter(|found| found.is_dir() && found.mode() & 0o022 == 0);
+        found.map(|found| found.uid())
+    };
+    let is_from_root =
+        || folder.parent().and_then(|parent| owner(&fs::canonicalize(parent).ok()?)) == Some(0);
+    owner(folder).is_some_and(|owner| owner == geteuid().as_raw() || is_from_root())
+}
+
+/// Returns the directory in which programs of this user keep their state.
+pub(crate) fn state_folder() -> Option<PathBuf> {
+    let chosen = env::var_os("XDG_STATE_HOME").map(PathBuf::from).filter(|folder| folder.is_absolute());
+    let below_home = if cfg!(target_os = "macos") { "Library/Application Support" } else { ".local/state" };
+    chosen.or_else(|| Some(env::home_dir()?.join(below_home)))
+}
+
 /// Added to the expected time until the next notification.
 const MARGIN: Duration = Duration::from_secs(60);
 
@@ -425,5 +479,30 @@ mod tests {
     fn a_user_without_a_name_is_shown_by_id() {
         let passwd = "root:x:0:0:root:/root:/bin/sh\nbroken\nswim:x:998:998::/:/sbin/nologin\n";
         assert_eq!([0, 998, 7].map(|uid| user_name(uid, passwd)), ["root", "swim", "user 7"]);
+    }
+
+    #[test]
+    fn only_a_folder_that_no_other_user_can_write_to_is_trusted() {
+        let parent = tempfile::tempdir().expect("a folder");
+        fs::set_permissions(&parent, fs::Permissions::from_mode(0o1777)).expect("it is ours");
+        let folder = parent.path().join("swim");
+        assert!(!is_trusted_folder(&folder) && create_private_folder(&folder) && is_trusted_folder(&folder));
+        assert!(!is_trusted_folder(parent.path()));
+        // Only root can give a folder away.
+        if std::os::unix::fs::chown(&folder, Some(geteuid().as_raw() + 1), None).is_ok() {
+            assert!(!is_trusted_folder(&folder));
+            fs::set_permissions(&parent, fs::Permissions::from_mode(0o755)).expect("it is ours");
+            assert!(is_trusted_folder(&folder), "as /run/swim of the packages");
+        }
+    }
+
+    #[test]
+    fn a_write_to_a_full_non_blocking_pipe_waits_for_its_reader() {
+        let (reader, mut writer) = io::pipe().expect("a pipe");
+        rustix::fs::fcntl_setfl(&writer, rustix::fs::OFlags::NONBLOCK).expect("a pipe");
+        let before: usize = std::iter::from_fn(|| writer.write(&[b'a'; 4_096]).ok()).sum();
+        let reader = std::thread::spawn(|| io::read_to_string(reader));
+        Blocking(writer).write_all(&vec![b'b'; 1 << 20]).expect("it waits");
+        assert_eq!(reader.join().expect("it ends").expect("text").len(), before + (1 << 20));
     }
 }

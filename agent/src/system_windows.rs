@@ -183,6 +183,27 @@ pub(crate) fn create_private_folder(folder: &Path) -> bool {
     fs::create_dir_all(folder).is_ok()
 }
 
+/// Always true, because the directory is below the user's profile.
+pub(crate) fn is_trusted_folder(_folder: &Path) -> bool {
+    true
+}
+
+/// Returns the directory in which programs of this user keep their state.
+pub(crate) fn state_folder() -> Option<PathBuf> {
+    env::var_os("LOCALAPPDATA").filter(|folder| !folder.is_empty()).map(PathBuf::from)
+}
+
+/// Writes to standard output and standard error always wait for room.
+pub(crate) use std::convert::identity as Blocking;
+
+/// Returns standard output or standard error as an output that removes colours unless they are wanted.
+pub(crate) fn styled<S>(output: S) -> impl io::Write + Send
+where
+    S: anstream::stream::RawStream + anstream::stream::AsLockedWrite + Send,
+{
+    anstream::AutoStream::auto(output)
+}
+
 pub(crate) fn notify_ready() {}
 
 pub(crate) fn notify_waiting(_pause: Duration) {}

@@ -16,7 +16,6 @@ use crate::files::{self, follow_links, replace, with_suffix};
 use crate::problem::warn;
 use crate::registers::{self, Maintenance, Registers, is_maintenance};
 use crate::sync::Mutex;
-use crate::text::assignment;
 
 /// Extension of the file, which follows the name of the state file.
 const EXTENSION: &str = ".tags";
@@ -173,24 +172,6 @@ impl OwnTags {
             warn(&why);
         }
         written
-    }
-
-    /// Names the changes that a node keeps although it has restored no state. They are right for a renamed host, and wrong
-    /// for one that has started from the image of another.
-    pub(crate) fn warn_of_changes_without_state(&self) {
-        let sources = self.sources.lock();
-        let Some(file) = self.file.as_ref().filter(|_| !sources.changes.is_empty()) else { return };
-        let changes: Vec<_> = sources
-            .changes
-            .iter()
-            .map(|(key, [_, value])| assignment(key, value.as_deref().map(str::as_bytes)))
-            .collect();
-        warn(&format!(
-            "this node has no state, but takes tags from {}: {}. If they belong to another host, delete that file, \
-             and restart the node",
-            file.display(),
-            changes.join(", ")
-        ));
     }
 
     fn save(&self, sources: &Sources) -> Result<(), String> {

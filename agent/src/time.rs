@@ -2,6 +2,7 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use jiff::SignedDuration;
 use jiff::civil::{self, DateTime};
 use jiff::fmt::friendly::{Designator, SpanParser, SpanPrinter};
 use jiff::fmt::temporal::Pieces;
@@ -105,13 +106,14 @@ pub(crate) fn format_duration(time: Duration) -> String {
     terms.join(" ")
 }
 
-/// Parses a date and a time since 1970, such as `2030-01-31T12:00:00Z` or `2030-01-31 12:00:00`, as UTC. Also returns
-/// whether the text has another offset, which is not applied.
-pub(crate) fn parse_date(text: &str) -> Option<(SystemTime, bool)> {
+/// Parses a date and a time since 1970, such as `2030-01-31T12:00:00Z` or `2030-01-31 12:00+09:00`. Without an offset, it
+/// is in UTC.
+pub(crate) fn parse_date(text: &str) -> Option<SystemTime> {
     let pieces = Pieces::parse(text).ok().filter(|pieces| pieces.time_zone_annotation().is_none())?;
-    let since = pieces.date().to_datetime(pieces.time()?).duration_since(EPOCH);
-    let has_offset = pieces.to_numeric_offset().is_some_and(|offset| offset.seconds() != 0);
-    Some((UNIX_EPOCH.checked_add(since.try_into().ok()?)?, has_offset))
+    let offset =
+        SignedDuration::from_secs(pieces.to_numeric_offset().map_or(0, |offset| offset.seconds().into()));
+    let since = pieces.date().to_datetime(pieces.time()?).duration_since(EPOCH) - offset;
+    UNIX_EPOCH.checked_add(since.try_into().ok()?)
 }
 
 /// Formats a date in UTC: `2030-01-31T12:00:00Z`.
@@ -220,20 +222,20 @@ mod tests {
     }
 
     #[test]
-    fn each_spelling_of_a_date_is_read_as_utc() {
-        for (text, printed, has_offset) in [
-            ("2030-01-31T12:00:00Z", "2030-01-31T12:00:00.000Z", false),
-            ("2030-01-31T12:00:00", "2030-01-31T12:00:00.000Z", false),
-            ("2030-01-31 12:00:00", "2030-01-31T12:00:00.000Z", false),
-            ("2030-01-31T12:00:00+00:00", "2030-01-31T12:00:00.000Z", false),
-            ("2030-01-31T12:00:00.1239Z", "2030-01-31T12:00:00.123Z", false),
-            ("2030-01-31T12:00:00.5+09:00", "2030-01-31T12:00:00.500Z", true),
-            ("2016-12-31T23:59:60Z", "2016-12-31T23:59:59.000Z", false),
-            ("1970-01-01T00:00:00Z", "1970-01-01T00:00:00.000Z", false),
-            ("9999-12-31T23:59:59Z", "9999-12-31T23:59:59.000Z", false),
+    fn each_spelling_of_a_date_is_read_with_its_offset() {
+        for (text, printed) in [
+            ("2030-01-31T12:00:00Z", "2030-01-31T12:00:00.000Z"),
+            ("2030-01-31T12:00:00", "2030-01-31T12:00:00.000Z"),
+            ("2030-01-31 12:00:00", "2030-01-31T12:00:00.000Z"),
+            ("2030-01-31T12:00:00+00:00", "2030-01-31T12:00:00.000Z"),
+            ("2030-01-31T12:00:00.1239Z", "2030-01-31T12:00:00.123Z"),
+            ("2030-01-31T12:00:00.5+09:00", "2030-01-31T03:00:00.500Z"),
+            ("2030-01-31T12:00-01:30", "2030-01-31T13:30:00.000Z"),
+            ("2016-12-31T23:59:60Z", "2016-12-31T23:59:59.000Z"),
+            ("1970-01-01T00:00:00Z", "1970-01-01T00:00:00.000Z"),
+            ("9999-12-31T23:59:59Z", "9999-12-31T23:59:59.000Z"),
         ] {
-            let (date, found) = parse_date(text).expect(text);
-            assert_eq!((&*format_date_millis(date), found), (printed, has_offset));
+            assert_eq!(format_date_millis(parse_date(text).expect(text)), printed);
         }
         for text in [
             "",

@@ -27,7 +27,7 @@ fn run(args: &[&str]) -> (Option<i32>, String) {
 fn first_line(script: &str, args: &[&str]) -> String {
     let mut command = Command::new("sh");
     command.args(["-c", script, "sh", SWIM, "run", "--name", "alice", "--plain", "--rpc", "off"]);
-    command.args(["--bind", "127.0.0.1:0"]).args(args);
+    command.args(["--bind", "127.0.0.1:0"]).args(args).env("SWIM_DEFAULT_STATE", "off");
     let mut node = command.stdout(Stdio::piped()).stderr(Stdio::null()).spawn().expect("it starts");
     let mut line = String::new();
     BufReader::new(node.stdout.take().expect("a pipe")).read_line(&mut line).expect("a line");
@@ -137,7 +137,7 @@ fn an_event_names_the_members_that_its_version_of_messaging_does_not_reach() {
     let socket = folder.path().join("socket").display().to_string();
     let mut command = Command::new(SWIM);
     command.args(["run", "--name", "alice", "--cluster", "tests", "--plain", "--json"]);
-    command.args(["--bind", "127.0.0.1:0", "--rpc", &socket]);
+    command.args(["--bind", "127.0.0.1:0", "--rpc", &socket, "--state", "off"]);
     let mut node = command.stdout(Stdio::piped()).stderr(Stdio::null()).spawn().expect("it starts");
     let mut lines = BufReader::new(node.stdout.take().expect("a pipe")).lines();
     let listening: Value = serde_json::from_str(&lines.next().expect("a line").expect("text")).expect("JSON");

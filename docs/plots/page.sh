@@ -14,7 +14,7 @@ trap 'kill $(jobs -p); wait; rm -r "$folder"' EXIT
 
 "$swim" keygen "$folder/key"
 for number in 1 2 3; do
-    "$swim" run --cluster shop --name "db-$number" --bind "127.0.0.$number:7946" --join 127.0.0.1:7946 --key-file "$folder/key" \
+    "$swim" run --state off --cluster shop --name "db-$number" --bind "127.0.0.$number:7946" --join 127.0.0.1:7946 --key-file "$folder/key" \
         --set role=db --set service/postgres=5432 --http "127.0.0.$number:7980" >/dev/null &
 done
 for _ in $(seq 100); do [ -S "$folder/swim/db-1.sock" ] || sleep 0.1; done

@@ -53,6 +53,8 @@ spec:
             - { name: SWIM_DEFAULT_SERVICE, value: "web:8080=tcp://localhost:8080" }
             # The first check fails, because the node starts before the program. The default would repeat it only after 10 s.
             - { name: SWIM_DEFAULT_CHECK_INTERVAL, value: 2s }
+            # It lasts as long as the pod, and so does the node's name.
+            - { name: SWIM_DEFAULT_STATE, value: /run/swim/state }
             - { name: XDG_RUNTIME_DIR, value: /run/swim }
           ports:
             - { name: swim-tcp, containerPort: 7946, protocol: TCP }

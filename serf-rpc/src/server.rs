@@ -121,6 +121,16 @@ impl ServerSession {
         self.token()?.name.as_deref()
     }
 
+    /// Returns the right of an authenticated client. It has all if the agent requires no token.
+    #[must_use]
+    pub fn right(&self) -> Right {
+        match self.token() {
+            Some(token) => token.right,
+            None if self.is_trusted() => Right::All,
+            None => Right::Read,
+        }
+    }
+
     fn token(&self) -> Option<&Token> {
         let Stage::Authenticated(Some(index)) = self.stage else { return None };
         self.tokens.get(index)
@@ -183,12 +193,16 @@ impl ServerSession {
         if fields.is_empty() {
             return header.request(&[]).map(|request| Some((seq, request)));
         }
-        match self.received.next()? {
-            Some(body) => header.request(body).map(|request| Some((seq, request))),
-            None => {
+        match self.received.next() {
+            Ok(Some(body)) => header.request(body).map(|request| Some((seq, request))),
+            Ok(None) => {
                 self.header = Some(header);
                 Ok(None)
             }
+            Err(Malformed) => match self.received.is_too_long() {
+                true => Ok(self.end(seq, &format!("Request exceeds the limit of {} KiB", REQUEST_MAX >> 10))),
+                false => Err(Malformed),
+            },
         }
     }
 
@@ -310,8 +324,9 @@ impl ServerSession {
 
 /// Queries that agents respond to themselves and that do not change anything: the reachability of a member, its view of
 /// the cluster, the key-values that programs publish, state channels, and the list of locks.
-const READ_ONLY_QUERIES: [&str; 8] = [
+const READ_ONLY_QUERIES: [&str; 9] = [
     "_serf_ping",
+    "_serf_knows",
     "_serf_view",
     "_serf_store_keys",
     "_serf_store_value",

@@ -233,6 +233,12 @@ impl ValueBuffer {
         self.bytes.extend_from_slice(bytes);
     }
 
+    /// Returns whether the next value is known to exceed the limit.
+    pub(crate) fn is_too_long(&self) -> bool {
+        // Each missing value has at least one byte. So the prefix of a huge array is rejected at once.
+        (self.scanned - self.start).saturating_add(self.missing) > self.limit
+    }
+
     /// Returns the next complete value. The error is also returned for an incomplete one that will exceed the limit.
     pub(crate) fn next(&mut self) -> Result<Option<&[u8]>, Malformed> {
         while self.missing > 0 {
@@ -241,8 +247,7 @@ impl ValueBuffer {
             };
             self.scanned = self.scanned.saturating_add(item.len);
             self.missing = (self.missing - 1).saturating_add(item.children);
-            // Each missing value has at least one byte. So the prefix of a huge array is rejected at once.
-            if (self.scanned - self.start).saturating_add(self.missing) > self.limit {
+            if self.is_too_long() {
                 return Err(Malformed);
             }
         }

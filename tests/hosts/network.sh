@@ -14,6 +14,8 @@ isolate() {
     trap 'exit 130' HUP INT TERM
     # `ip netns` keeps its names in /run.
     mount -t tmpfs hosts /run || exit
+    # A node that names no state file writes none into the home of the user.
+    export SWIM_DEFAULT_STATE=off
     add_bridge switch
 }
 

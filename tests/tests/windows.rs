@@ -37,6 +37,7 @@ impl Home {
         let (output, writer) = io::pipe().expect("a pipe");
         let mut program = Command::new(env!("CARGO_BIN_EXE_swim-under-test"));
         program.args(args.split(' ')).env("LOCALAPPDATA", &self.0).stdin(Stdio::null());
+        program.env("XDG_STATE_HOME", &self.0);
         program.stdout(writer.try_clone().expect("the same end")).stderr(writer);
         let child = program.spawn().expect("the program starts");
         let (tell, lines) = mpsc::channel();

@@ -7,9 +7,11 @@ use serde_json::json;
 use serf_rpc::{Member, MembersFiltered, Status};
 use swim_core::Ban;
 
+use super::internal::require;
 use super::{ClientArgs, failed, members, state};
 use crate::clock::{self, Skew, show_date, skew};
 use crate::control::KEEPS_STATE;
+use crate::control::contact::Subject;
 use crate::credentials::{Signer, parse_name, read_ban};
 use crate::files::write_new;
 use crate::problem::{Problem, warn};
@@ -27,7 +29,7 @@ Examples:
 
 A ban revokes the identities that were signed before it. After a reinstallation, db-3 can return with a new identity.";
 
-/// Maximum number of members to name in a warning.
+/// Maximum number of members to name in an error.
 const NAMED_MAX: usize = 10;
 
 #[derive(Debug, clap::Args)]
@@ -70,6 +72,7 @@ fn send(args: &Args, ban: &Ban) -> Result<(), Problem> {
     let member = printable(name);
     let mut node = args.client.connect()?;
     // Before the ban, because it may end this node.
+    let knows_members = require(&mut node, Subject::Members);
     let members = members::list(&mut node, &MembersFiltered::default())?;
     let stats = node.stats().map_err(failed)?;
     let channels = state::written_by(&args.client, name);
@@ -99,9 +102,6 @@ fn send(args: &Args, ban: &Ban) -> Result<(), Problem> {
         ));
     }
     let listening = without_requirement(&members, name);
-    if !listening.is_empty() {
-        warn(&listening_warning(&member, &listening));
-    }
     if !channels.is_empty() {
         warn(&format!(
             "the state channels that {member} has written stay in force: {}. Check them with `swim state list`, and set or \
@@ -110,13 +110,20 @@ fn send(args: &Args, ban: &Ban) -> Result<(), Problem> {
         ));
     }
     let text = || match was_known {
+        _ if !listening.is_empty() || knows_members.is_err() => {
+            format!("the identity of {member} is revoked")
+        }
         false => format!("{member} is banned, everywhere after about a second"),
         true => format!("{member} was already banned"),
     };
     args.client.print(
         text,
         || json!({"member": name, "known": was_known, "listening": listening, "channels": channels}),
-    )
+    )?;
+    if !listening.is_empty() {
+        return Err(Problem::failed(explain_admission(&member, &listening)));
+    }
+    knows_members
 }
 
 /// Returns the members that do not require identities. A banned member can still communicate with them without one.
@@ -129,7 +136,7 @@ fn without_requirement(members: &[Member], banned: &str) -> Vec<String> {
     listens.map(|member| member.name.clone()).collect()
 }
 
-fn listening_warning(banned: &str, listening: &[String]) -> String {
+fn explain_admission(banned: &str, listening: &[String]) -> String {
     let (named, others) = listening.split_at(listening.len().min(NAMED_MAX));
     let named = named.iter().map(|name| printable(name)).collect::<Vec<_>>().join(", ");
     let others = if others.is_empty() { String::new() } else { format!(" and {} others", others.len()) };
@@ -144,9 +151,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_warning_names_the_first_members() {
+    fn the_error_names_the_first_members() {
         let members = |count: usize| (1..=count).map(|number| format!("n{number}")).collect::<Vec<_>>();
-        let [one, many] = [1, 12].map(|count| listening_warning("db-3", &members(count)));
+        let [one, many] = [1, 12].map(|count| explain_admission("db-3", &members(count)));
         assert!(one.contains(" with n1 as a ") && many.contains(", n10 and 2 others as a "), "{one} {many}");
     }
 }

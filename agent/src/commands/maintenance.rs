@@ -7,9 +7,11 @@ use serf_rpc::{Member, MembersFiltered, Status};
 
 use super::check::cluster::ClusterView;
 use super::check::collect::ConnectedNode as _;
+use super::internal::require;
 use super::{ClientArgs, Connection, failed, members, table, unknown_member};
 use crate::clock::{self, Skew, skew};
 use crate::control::View;
+use crate::control::contact::Subject;
 use crate::problem::{Problem, warn};
 use crate::registers::{MAINTENANCE, Maintenance, maintenance_of};
 use crate::text::printable;
@@ -57,21 +59,34 @@ fn parse_time(text: &str) -> Result<MaintenanceTime, String> {
 }
 
 pub(super) fn run(args: &Args) -> Result<(), Problem> {
-    let reason = args.reason.join(" ");
     match args.time {
         None => list(args),
         Some(MaintenanceTime::For(time)) => {
-            if let Some(word) = args.reason.first().filter(|word| parse_duration(word).is_ok()) {
-                warn(&format!(
-                    "{} is part of the reason; write the time as one word, such as 1h30m",
-                    printable(word)
-                ));
-            }
+            let (time, reason) = add_further_times(time, &args.reason)?;
             begin(args, &Maintenance::new(time, &reason).map_err(Problem::usage)?)
         }
-        Some(MaintenanceTime::Off) if reason.is_empty() => end(args),
+        Some(MaintenanceTime::Off) if args.reason.is_empty() => end(args),
         Some(MaintenanceTime::Off) => Err(Problem::usage("off does not accept a reason; remove it")),
     }
+}
+
+/// Adds the words that continue the time, as in `1h 30m`. Returns the sum and the reason.
+fn add_further_times(mut time: Duration, mut words: &[String]) -> Result<(Duration, String), Problem> {
+    while let [word, rest @ ..] = words
+        && word.contains(char::is_alphabetic)
+        && let Ok(more) = parse_duration(word)
+    {
+        (time, words) = (time.saturating_add(more), rest);
+    }
+    if let [number, unit, ..] = words
+        && parse_duration(&format!("{number} {unit}")).is_ok()
+    {
+        let words = printable(&format!("{number} {unit}"));
+        return Err(Problem::usage(format!(
+            "{words} may belong to the time or to the reason; write the time as one word, such as 1h30m, and the reason in quotes"
+        )));
+    }
+    Ok((time, words.join(" ")))
 }
 
 fn register(args: &Args) -> String {
@@ -158,7 +173,9 @@ fn find_remaining(node: &mut Connection, name: &str) -> Result<Option<(String, M
 }
 
 fn list(args: &Args) -> Result<(), Problem> {
-    let members = members::list(&mut args.client.connect()?, &MembersFiltered::default())?;
+    let mut node = args.client.connect()?;
+    require(&mut node, Subject::Members)?;
+    let members = members::list(&mut node, &MembersFiltered::default())?;
     let cluster = ClusterView::new(members, clock::today());
     let found = cluster.in_maintenance();
     let text = || {
@@ -188,5 +205,17 @@ mod tests {
         assert_eq!(times.map(minutes), [Some(90); 7]);
         assert_eq!(["", "2", "new disk", "-2h"].map(minutes), [None; 4]);
         assert!(matches!(parse_time("OFF"), Ok(MaintenanceTime::Off)));
+    }
+
+    #[test]
+    fn words_that_continue_the_time_are_added_to_it() {
+        let read = |words: &str| {
+            let words: Vec<_> = words.split(' ').map(String::from).collect();
+            let read = add_further_times(Duration::from_hours(1), &words).ok();
+            read.map(|(time, reason)| format!("{} {reason}", time.as_secs() / 60))
+        };
+        assert_eq!(read("30m new disk").as_deref(), Some("90 new disk"));
+        assert_eq!(read("2 new disks").as_deref(), Some("60 2 new disks"));
+        assert_eq!(read("30 min"), None);
     }
 }

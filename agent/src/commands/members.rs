@@ -2,6 +2,7 @@
 //! registers of a node: `swim join`, `leave`, `force-leave`, `set` and `unset`.
 
 use std::collections::BTreeMap;
+use std::env;
 use std::io::{self, IsTerminal};
 use std::time::Duration;
 
@@ -9,13 +10,15 @@ use serde_json::json;
 use serf_rpc::{Coordinate, Member, MembersFiltered, Status};
 use swim_core::{REGISTER_BYTES_MAX, ZONE};
 
+use super::internal::require;
 use super::{ClientArgs, Connection, exit_on_output_closed, failed, own_name, table, unknown_member};
 use crate::config::LocalService;
 use crate::control::MISSING_MEMBERS;
+use crate::control::contact::Subject;
 use crate::control::members::{check_status, object, status_word, zone};
 use crate::json::seconds;
 use crate::problem::{Problem, warn};
-use crate::registers::{MAINTENANCE, Maintenance, SERVICE_PREFIX, ServiceStatus, VERSION};
+use crate::registers::{MAINTENANCE, Maintenance, SERVICE_PREFIX, ServiceStatus};
 use crate::text::{count, printable};
 use crate::time::format_duration;
 
@@ -80,29 +83,35 @@ pub(super) fn pair(text: &str) -> Result<(String, String), String> {
 }
 
 /// Combines the options `--tag`. The protocol has one expression for each key.
-pub(super) fn tag_filter(options: &[(String, String)]) -> BTreeMap<String, String> {
+pub(super) fn tag_filter(options: &[(String, String)]) -> Result<BTreeMap<String, String>, Problem> {
     let mut filter = BTreeMap::new();
     for (key, value) in options {
         if filter.insert(key.clone(), value.clone()).is_some_and(|earlier| earlier != *value) {
             let key = printable(key);
-            warn(&format!("only the last --tag {key} counts; for several values, write --tag '{key}=a|b'"));
+            return Err(Problem::usage(format!(
+                "--tag {key} is given twice; for several values, write --tag '{key}=a|b'"
+            )));
         }
     }
-    filter
+    Ok(filter)
 }
 
 /// `swim members`
 pub(super) fn run(args: &Args) -> Result<(), Problem> {
-    let mut node = args.client.connect()?;
     let filter = MembersFiltered {
         name: args.name.clone().unwrap_or_default(),
         status: args.status.clone().unwrap_or_default(),
-        tags: tag_filter(&args.tag),
+        tags: tag_filter(&args.tag)?,
     };
-    if let Some(Err(why)) = args.status.as_deref().map(check_status) {
-        warn(&why);
-    }
-    if args.watch {
+    args.status
+        .as_deref()
+        .filter(|status| !status.is_empty())
+        .map_or(Ok(()), check_status)
+        .map_err(Problem::usage)?;
+    let mut node = args.client.connect()?;
+    // The list is printed in any case, because it helps to find the cause.
+    let knows_members = require(&mut node, Subject::Members);
+    if args.watch && knows_members.is_ok() {
         exit_on_output_closed()?;
         node.stream(MEMBER_EVENTS).map_err(failed)?;
     }
@@ -114,8 +123,8 @@ pub(super) fn run(args: &Args) -> Result<(), Problem> {
             if args.watch && io::stdout().is_terminal() { format!("\x1b[H\x1b[J{text}") } else { text }
         };
         args.client.print(text, || json!({"members": members.iter().map(object).collect::<Vec<_>>()}))?;
-        if !args.watch {
-            return Ok(());
+        if !args.watch || knows_members.is_err() {
+            return knows_members;
         }
         node.next_record().map_err(failed)?;
     }
@@ -193,6 +202,7 @@ pub(super) fn info(client: &ClientArgs) -> Result<(), Problem> {
 /// `swim rtt`
 pub(super) fn rtt(args: &RttArgs) -> Result<(), Problem> {
     let mut node = args.client.connect()?;
+    require(&mut node, Subject::Members)?;
     let to = match &args.to {
         Some(to) => to.clone(),
         None => own_name(&mut node)?,
@@ -269,7 +279,7 @@ pub(crate) struct JoinArgs {
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct ForceLeaveArgs {
-    /// Name of a failed member. A live one counts as left once it fails, unless it first refutes a suspicion
+    /// Name of a failed member. One that has only just stopped counts as left once its failure is detected
     member: String,
     /// Remove it from the list of members
     #[arg(long)]
@@ -308,7 +318,9 @@ pub(super) fn leave(client: &ClientArgs) -> Result<(), Problem> {
     let mut node = client.connect()?;
     node.leave().map_err(failed)?;
     // The connection is closed when the process ends. Only then can another node use its ports and files.
-    while node.next_record().is_ok() {}
+    // A handler must not wait for that, because the process waits for it.
+    let is_handler = env::var_os("SERF_EVENT").is_some();
+    while !is_handler && node.next_record().is_ok() {}
     client.print(|| "the node has left the cluster".into(), || json!({"left": true}))
 }
 
@@ -334,7 +346,7 @@ pub(super) fn force_leave(args: &ForceLeaveArgs) -> Result<(), Problem> {
             Some(text)
         }
         Some(member) if member.status == Status::Alive => Some(format!(
-            "{name} is alive, and remains a member while it runs. If it fails, it counts as left, unless it has refuted a suspicion by then"
+            "{name} is alive as far as this node knows. If it has just stopped, it will count as left; otherwise nothing changes"
         )),
         Some(_) => None,
     };
@@ -350,12 +362,21 @@ pub(super) fn force_leave(args: &ForceLeaveArgs) -> Result<(), Problem> {
 
 /// `swim set`
 pub(super) fn set(args: &SetArgs) -> Result<(), Problem> {
-    // A node closes the connection without a reply if a request is far too large.
+    // Beyond the limit of a request, the node could only name that limit.
     let bytes: usize = args.values.iter().map(|(key, value)| key.len() + value.len()).sum();
     if bytes > REGISTER_BYTES_MAX {
         return Err(Problem::failed(format!(
             "these tags have {bytes} bytes; all tags of a node can have {REGISTER_BYTES_MAX} in total"
         )));
+    }
+    for (key, value) in &args.values {
+        if key.starts_with(SERVICE_PREFIX) && ServiceStatus::parse(value.as_bytes()).is_none() {
+            return Err(Problem::usage(format!(
+                "{} = {} does not begin with a port, so the service could not be found; use service/web=8080",
+                printable(key),
+                printable(value)
+            )));
+        }
     }
     args.client.connect()?.tags(&args.values, &[]).map_err(failed)?;
     for (key, value) in &args.values {
@@ -369,16 +390,10 @@ pub(super) fn set(args: &SetArgs) -> Result<(), Problem> {
 
 /// Explains why the value of a well-known register, such as that of a service, will not have its effect.
 fn explain_unusable(key: &str, value: &str) -> Option<&'static str> {
-    if key == VERSION {
-        return Some("is shown as the version of the program; choose another key");
-    }
     if key == MAINTENANCE && Maintenance::read(value).is_none() {
         return Some("has no end, so the host is not in maintenance; use `swim maintenance 2h`");
     }
     let service = key.strip_prefix(SERVICE_PREFIX)?;
-    if ServiceStatus::parse(value.as_bytes()).is_none() {
-        return Some("does not begin with a port, so the service cannot be found; use service/web=8080");
-    }
     (!LocalService::is_name(service))
         .then_some("has a name that DNS and proxies may not list; use letters, digits and hyphens")
 }

@@ -8,9 +8,11 @@ use clap::builder::NonEmptyStringValueParser;
 use serde_json::{Value, json};
 use serf_rpc::{MembersFiltered, Query, Record};
 
+use super::internal::require;
 use super::members::{self, pair};
 use super::{ClientArgs, exit_on_output_closed, failed, is_serf};
 use crate::clock::today;
+use crate::control::contact::Subject;
 use crate::control::members::object;
 use crate::json;
 use crate::problem::{Problem, warn};
@@ -22,8 +24,8 @@ pub(super) const EVENT_EXAMPLES: &str = "\
 Examples:
   # Run the handlers of all members for the event `deploy`
   swim event deploy v1.2.3
-  # Deliver each event of a burst, not only the last one
-  swim event order 'two coffees' --no-coalesce
+  # Of a burst of such events, deliver only the last one
+  swim event reload v7 --coalesce
   # Send a file of up to 9 kB
   swim event config --stdin < app.toml";
 
@@ -78,8 +80,11 @@ pub(crate) struct EventArgs {
     name: String,
     #[command(flatten)]
     payload: Payload,
-    /// Never let a later event of this name replace this one while it waits for a handler
+    /// Let a later event of this name replace this one while it waits for a handler
     #[arg(long)]
+    coalesce: bool,
+    /// Deliver each event, which is the default
+    #[arg(long, conflicts_with = "coalesce")]
     no_coalesce: bool,
     #[command(flatten)]
     client: ClientArgs,
@@ -93,7 +98,7 @@ pub(super) fn event(args: &EventArgs) -> Result<(), Problem> {
     let members = members::list(&mut node, &alive)?;
     let skipped: Vec<&str> =
         members.iter().filter(|member| member.other_version).map(|member| member.name.as_str()).collect();
-    node.event(&args.name, &payload, !args.no_coalesce).map_err(failed)?;
+    node.event(&args.name, &payload, args.coalesce).map_err(failed)?;
     let sent = format!("sent {} to all members", printable(&args.name));
     if skipped.is_empty() {
         return args.client.print(|| sent, || json!({"sent": args.name}));
@@ -128,8 +133,9 @@ pub(crate) struct QueryArgs {
 /// `swim query`. Ends before the timeout if all members have responded or cannot respond.
 pub(super) fn query(args: &QueryArgs) -> Result<(), Problem> {
     let payload = args.payload.read()?;
+    let tags = members::tag_filter(&args.tag)?;
     let mut node = args.client.connect()?;
-    let tags = members::tag_filter(&args.tag);
+    require(&mut node, Subject::Members)?;
     let filter = MembersFiltered { status: "alive".into(), tags, ..MembersFiltered::default() };
     let mut expected: BTreeSet<String> =
         members::list(&mut node, &filter)?.into_iter().map(|member| member.name).collect();
@@ -155,7 +161,7 @@ pub(super) fn query(args: &QueryArgs) -> Result<(), Problem> {
     };
     node.query(query.with_timeout(args.timeout)).map_err(failed)?;
     exit_on_output_closed()?;
-    let mut has_reply = false;
+    let (mut has_reply, mut failures) = (false, 0);
     while !expected.is_empty() {
         match node.next_record().map_err(failed)?.1 {
             Record::Response { from, payload } => {
@@ -165,13 +171,16 @@ pub(super) fn query(args: &QueryArgs) -> Result<(), Problem> {
                 args.client.print(text, || with_payload(json!({"from": from}), &payload))?;
             }
             Record::Failed { from, why } => {
-                has_reply = true;
+                failures += 1;
                 expected.remove(&from);
                 warn(&format!("{} did not respond: {}", printable(&from), printable(&why)));
             }
             Record::Done => break,
             _ => {}
         }
+    }
+    if failures > 0 {
+        return Err(Problem::failed(format!("the query failed on {}", text::count(failures, "member"))));
     }
     if !has_reply {
         let name = printable(&args.name);

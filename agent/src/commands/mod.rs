@@ -30,6 +30,7 @@ use swim_core::Name;
 use unicode_width::UnicodeWidthStr;
 
 use crate::control::SUSPECT;
+use crate::control::contact::NOT_KNOWN;
 use crate::files::unquoted;
 use crate::problem::{Problem, StandardOutput};
 use crate::reports::output::on_output_closed;
@@ -133,8 +134,6 @@ pub(crate) fn run(command: &AgentCommand) -> Result<(), Problem> {
     }
 }
 
-/// Default address of Serf's agents.
-const SERF: &str = "127.0.0.1:7373";
 /// Timeout for the first response of a node.
 const GREETING_TIMEOUT: Duration = Duration::from_secs(5);
 /// Refusal of a node that requires a token, as in Serf.
@@ -235,12 +234,11 @@ fn variable(names: &[&str]) -> Option<String> {
     names.iter().filter_map(value).find(|value| !value.is_empty())
 }
 
-/// Finds the only node on this host, or an agent of Serf.
+/// Finds the only node on this host. No TCP port is tried, because any user can listen on one.
 fn find_only() -> Result<String, Problem> {
     let found = find_sockets();
     match &found[..] {
         [only] => Ok(only.display().to_string()),
-        [] if TcpStream::connect(SERF).is_ok() => Ok(SERF.into()),
         [] => Err(not_found(
             "no node on this host accepts commands. Start one with `swim run`, or select another with --rpc ADDR",
         )),
@@ -255,7 +253,8 @@ fn ambiguous(what: &str, sockets: &[PathBuf]) -> Problem {
 
 /// Finds the socket of a node by its name, or a socket with this name in the current directory.
 fn find_named(name: &str, token: Option<&str>) -> Result<String, Problem> {
-    let stem = Name::new(name).map(|name| stem(&name)).map_err(|error| Problem::usage(error.to_string()))?;
+    let stem =
+        Name::new(name).map(|name| stem(name.as_str())).map_err(|error| Problem::usage(error.to_string()))?;
     let is_it = |path: &PathBuf| match path.file_stem().and_then(|file| file.to_str()?.strip_prefix(&stem)) {
         Some("") => true,
         // A suffix is either the number of a second node with this name, or part of a longer name.
@@ -337,7 +336,12 @@ fn greet(socket: Box<dyn Socket>, token: Option<&str>) -> Result<Connection, Err
 /// Converts an error of a connected node.
 #[allow(clippy::needless_pass_by_value, reason = "it maps errors")]
 fn failed(error: Error) -> Problem {
-    Problem::failed(describe(&error))
+    match &error {
+        Error::Refused(refusal) if refusal.text.starts_with(NOT_KNOWN) => {
+            Problem::try_later(describe(&error))
+        }
+        _ => Problem::failed(describe(&error)),
+    }
 }
 
 fn describe(error: &Error) -> String {

@@ -5,7 +5,9 @@ use std::collections::BTreeSet;
 use serde_json::json;
 use serf_rpc::{MembersFiltered, Query, Record};
 
+use super::internal::require;
 use super::{ClientArgs, failed, members};
+use crate::control::contact::Subject;
 use crate::problem::Problem;
 use crate::text::{count, printable};
 
@@ -18,6 +20,7 @@ Examples:
 
 pub(super) fn run(client: &ClientArgs) -> Result<(), Problem> {
     let mut node = client.connect()?;
+    require(&mut node, Subject::Members)?;
     members::warn_of_failed(&mut node)?;
     let alive = MembersFiltered { status: "alive".into(), ..MembersFiltered::default() };
     let members = members::list(&mut node, &alive)?;

@@ -6,8 +6,8 @@ use clap::Subcommand;
 use serde_json::{Value, json};
 use serf_rpc::{Query, Record};
 
-use super::internal::{next_response, print_value, start_query};
-use super::{ClientArgs, Connection, exit_on_output_closed, failed, table};
+use super::internal::{Responses, next_response, print_value, responses, start_query};
+use super::{ClientArgs, Connection, exit_on_output_closed, table};
 use crate::control::channels::{CHANGES, ChannelWrite, LIST, REMOVE, SET};
 use crate::json::{object, register};
 use crate::problem::{Problem, warn};
@@ -26,8 +26,6 @@ Examples:
 
 /// Maximum length of a value, in bytes.
 const VALUE_MAX: usize = 512;
-/// Exit code if the node cannot know whether a channel exists: `EX_TEMPFAIL`, as for `swim lock`.
-const UNKNOWN: u8 = 75;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
@@ -39,7 +37,7 @@ pub(crate) struct Args {
 enum StateCommand {
     /// Print the value of a channel: its exact bytes, or escaped text on a terminal
     Get(OneChannel),
-    /// Set a channel; warns unless another member has the value within 5 s
+    /// Set a channel; exits with 75 unless another member has the value within 5 s
     Set {
         #[command(flatten)]
         one: OneChannel,
@@ -116,9 +114,8 @@ pub(super) fn run(args: &Args) -> Result<(), Problem> {
 
 fn get(OneChannel { channel, client }: &OneChannel) -> Result<(), Problem> {
     let name = printable(channel);
-    let unknown = |why: &str| {
-        Problem::Status(UNKNOWN, Some(format!("cannot know whether the state channel {name} exists: {why}")))
-    };
+    let unknown =
+        |why: &str| Problem::try_later(format!("cannot know whether the state channel {name} exists: {why}"));
     let Listing { mut found, doubt } = match read_all(client, channel) {
         Err(Problem::Failed(why)) => return Err(unknown(&why)),
         listing => listing?,
@@ -141,17 +138,15 @@ fn write(OneChannel { channel, client }: &OneChannel, value: Option<&[u8]>) -> R
         Some(value) => query(client, SET, &[channel.as_bytes(), b"\0", value].concat())?,
         None => query(client, REMOVE, channel.as_bytes())?,
     };
-    // There is no response, but a warning if no other member has the write.
-    next_response(&mut node)?;
+    // There is no response, but a failure if no other member has the write.
+    responses(&mut node)?.finish()?;
     client
         .print(|| assignment(channel, value), || register(object(json!({"channel": channel})), value).into())
 }
 
 fn list(Selection { prefix, client }: &Selection) -> Result<(), Problem> {
     let Listing { found, doubt } = read_all(client, prefix)?;
-    if let Some(why) = doubt {
-        warn(&why);
-    } else if found.is_empty() {
+    if doubt.is_none() && found.is_empty() {
         warn("there are no such state channels; `swim state set CHANNEL VALUE` sets one");
     }
     let row = |Written { channel, writer, value }: &Written| {
@@ -160,7 +155,8 @@ fn list(Selection { prefix, client }: &Selection) -> Result<(), Problem> {
     client.print(
         || table(&["CHANNEL", "WRITER", "VALUE"], &found.iter().map(row).collect::<Vec<_>>()),
         || json!({"channels": found.iter().map(Written::json).collect::<Vec<_>>()}),
-    )
+    )?;
+    doubt.map_or(Ok(()), |why| Err(Problem::try_later(why)))
 }
 
 /// Returns the channels whose values a member has written.
@@ -170,19 +166,9 @@ pub(super) fn written_by(client: &ClientArgs, member: &str) -> Result<Vec<String
 }
 
 fn read_all(client: &ClientArgs, prefix: &str) -> Result<Listing, Problem> {
-    let mut node = query(client, LIST, prefix.as_bytes())?;
-    let mut listing = Listing { found: Vec::new(), doubt: None };
-    loop {
-        let record = node.next_record().map_err(failed)?.1;
-        match &record {
-            Record::Response { from, .. } => listing.found.push(Written::decode(from.clone(), &record)?),
-            Record::Failed { from, why } => {
-                listing.doubt = Some(format!("{}: {}", printable(from), printable(why)));
-            }
-            Record::Done => return Ok(listing),
-            _ => {}
-        }
-    }
+    let Responses { all, mut doubts } = responses(&mut query(client, LIST, prefix.as_bytes())?)?;
+    let found = all.into_iter().map(|(writer, record)| Written::decode(writer, &record));
+    Ok(Listing { found: found.collect::<Result<_, _>>()?, doubt: doubts.pop() })
 }
 
 fn watch(Selection { prefix, client }: &Selection) -> Result<(), Problem> {

@@ -6,8 +6,9 @@ use clap::Subcommand;
 use serde_json::{Value, json};
 use serf_rpc::{MembersFiltered, Query};
 
-use super::internal::{next_response, print_value, start_query};
+use super::internal::{next_response, print_value, require, responses, start_query};
 use super::{ClientArgs, Connection, exit_on_output_closed, members, table, unknown_member};
+use crate::control::contact::Subject;
 use crate::control::stores::{CHANGES, Changes, KEYS, Keys, VALUE};
 use crate::json::{object, register};
 use crate::problem::{Problem, warn};
@@ -67,13 +68,15 @@ pub(super) fn run(args: &Args) -> Result<(), Problem> {
 
 fn list(Selection { prefix, member, client }: &Selection) -> Result<(), Problem> {
     let mut node = connect(client, member)?;
+    let knows_cluster = require(&mut node, Subject::Values);
     query(&mut node, KEYS, prefix, member)?;
-    let mut found = Vec::new();
-    while let Some((from, record)) = next_response(&mut node)? {
+    let (responses, mut found) = (responses(&mut node)?, Vec::new());
+    for (from, record) in &responses.all {
         let keys: Keys = record.msgpack().map_err(|error| Problem::failed(error.to_string()))?;
         found.extend(keys.into_iter().map(|(key, len)| (from.clone(), key, len)));
     }
-    if found.is_empty() {
+    let is_complete = knows_cluster.and(responses.finish());
+    if found.is_empty() && is_complete.is_ok() {
         warn_of_failed_owners(&mut node, member)?;
         warn(
             "no member publishes such keys. Programs publish them with `store`; tags of `swim set` are in `swim members`",
@@ -86,14 +89,19 @@ fn list(Selection { prefix, member, client }: &Selection) -> Result<(), Problem>
         table(&["MEMBER", "KEY", "BYTES"], &found.iter().map(row).collect::<Vec<_>>())
     };
     let value = |(name, key, len): &(String, String, usize)| json!({"name": name, "key": key, "bytes": len});
-    client.print(text, || json!({"values": found.iter().map(value).collect::<Vec<_>>()}))
+    client.print(text, || json!({"values": found.iter().map(value).collect::<Vec<_>>()}))?;
+    is_complete
 }
 
 fn get(member: &String, key: &str, client: &ClientArgs) -> Result<(), Problem> {
     let members = std::slice::from_ref(member);
     let mut node = connect(client, members)?;
+    let knows_cluster = require(&mut node, Subject::Values);
     query(&mut node, VALUE, key, members)?;
-    let Some((_, record)) = next_response(&mut node)? else {
+    let responses = responses(&mut node)?;
+    responses.finish()?;
+    let Some((_, record)) = responses.all.first() else {
+        knows_cluster?;
         warn_of_failed_owners(&mut node, members)?;
         let (member, key) = (printable(member), printable(key));
         return Err(Problem::failed(format!(
@@ -146,11 +154,12 @@ fn warn_of_failed_owners(node: &mut Connection, owners: &[String]) -> Result<(),
 fn connect(client: &ClientArgs, names: &[String]) -> Result<Connection, Problem> {
     let mut node = client.connect()?;
     if !names.is_empty() {
+        let knows_cluster = require(&mut node, Subject::Values);
         let members = members::list(&mut node, &MembersFiltered::default())?;
         for name in names.iter().filter(|&name| members.iter().all(|member| member.name != *name)) {
             // A node does not list a member that left before its start, but it can have that member's values.
             if !has_values(&mut node, name)? {
-                return Err(Problem::failed(unknown_member(name)));
+                return knows_cluster.and(Err(Problem::failed(unknown_member(name))));
             }
         }
     }
@@ -159,11 +168,7 @@ fn connect(client: &ClientArgs, names: &[String]) -> Result<Connection, Problem>
 
 fn has_values(node: &mut Connection, member: &String) -> Result<bool, Problem> {
     query(node, KEYS, "", std::slice::from_ref(member))?;
-    let mut has_values = false;
-    while next_response(node)?.is_some() {
-        has_values = true;
-    }
-    Ok(has_values)
+    Ok(!responses(node)?.all.is_empty())
 }
 
 fn query(node: &mut Connection, name: &str, key: &str, members: &[String]) -> Result<(), Problem> {

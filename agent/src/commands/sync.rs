@@ -19,7 +19,7 @@ use serde_json::json;
 use serf_rpc::{Member, MembersFiltered, Status};
 use smol::Timer;
 use smol::future::block_on;
-use swim_core::Contact;
+use swim_core::{ClusterId, Contact};
 
 use super::members::{MEMBER_EVENTS, list};
 use super::{ClientArgs, Connection, failed, own_name};
@@ -28,7 +28,7 @@ use crate::control::CONTACT;
 use crate::files::write_error;
 use crate::problem::{Problem, warn};
 use crate::system;
-use crate::text::printable;
+use crate::text::{hexadecimal, printable};
 
 pub(super) const EXAMPLES: &str = "\
 Examples:
@@ -42,6 +42,8 @@ After a restart, unknown members keep their files until the node has joined, and
 const ONLINE: &str = ".online";
 const OFFLINE: &str = ".offline";
 const LOCAL: &str = ".local";
+/// Maximum length of the name of a file in bytes, on the usual file systems.
+const FILE_NAME_MAX: usize = 255;
 /// Interval for reading the members while there are [`Leftovers`]. No event reports a join or an inherited failure.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// Time in which a node that has met a peer learns the other members, and the failures from before its start.
@@ -54,7 +56,7 @@ pub(crate) struct Args {
     /// Directory to write; it must be empty, or created by this command
     #[arg(value_name = "DIR")]
     folder: PathBuf,
-    /// Shell command to run after each change of a member's files, with its name, status and directory. A removed
+    /// Shell command to run after each change of a member's files, status or address, with its name, status and directory. A removed
     /// directory has the status "left"
     #[arg(long, value_name = "CMD")]
     on_update: Option<String>,
@@ -65,7 +67,7 @@ pub(crate) struct Args {
 /// Updates the directory until the node ends.
 pub(super) fn run(args: &Args) -> Result<(), Problem> {
     let mut node = args.client.connect()?;
-    let tree = Tree { root: args.folder.clone() };
+    let mut tree = Tree::new(args.folder.clone());
     tree.create().map_err(|error| tree.unwritable(&error))?;
     node.stream(MEMBER_EVENTS).map_err(failed)?;
     let local = file_name(&own_name(&mut node)?);
@@ -149,9 +151,15 @@ impl Leftovers {
 /// The directory with the members.
 struct Tree {
     root: PathBuf,
+    /// The members of the last update, by the names of their directories.
+    members: BTreeMap<String, Member>,
 }
 
 impl Tree {
+    fn new(root: PathBuf) -> Self {
+        Self { root, members: BTreeMap::new() }
+    }
+
     /// Creates the directory. Fails if it contains other files, which would be removed.
     fn create(&self) -> io::Result<()> {
         fs::create_dir_all(&self.root)?;
@@ -163,7 +171,7 @@ impl Tree {
 
     /// Writes these members, and removes all other directories except the `kept` ones. Returns the changed ones with their status.
     fn update(
-        &self,
+        &mut self,
         members: &[Member],
         local: &str,
         kept: &BTreeSet<String>,
@@ -174,7 +182,10 @@ impl Tree {
             let name = file_name(&member.name);
             let is_changed =
                 self.write(&name, &member.tags)? | self.link(&name, member.status == Status::Alive)?;
-            if is_changed {
+            // No file shows the address, or whether an offline member has failed or left.
+            let earlier = self.members.insert(name.clone(), member.clone());
+            let differs = |it: Member| it.status != member.status || it.socket_addr() != member.socket_addr();
+            if is_changed || earlier.is_some_and(differs) {
                 changed.push((member.name.clone(), member.status.as_str()));
             }
             known.insert(name);
@@ -184,7 +195,8 @@ impl Tree {
                 remove(&self.root.join(folder).join(name))?;
             }
             fs::remove_dir_all(self.root.join(name))?;
-            changed.push((member_name(name), Status::Left.as_str()));
+            let member = self.members.remove(name).map_or_else(|| member_name(name), |member| member.name);
+            changed.push((member, Status::Left.as_str()));
         }
         let link = self.root.join(LOCAL);
         if fs::read_link(&link).ok().as_deref() != Some(Path::new(local)) {
@@ -271,10 +283,15 @@ fn file_name(text: &str) -> String {
             _ => name.push_str(piece),
         }
     }
+    if name.len() > FILE_NAME_MAX {
+        let hash = hexadecimal(ClusterId::from_name(text).as_bytes());
+        name.truncate(name.floor_char_boundary(FILE_NAME_MAX - hash.len()));
+        name.push_str(&hash);
+    }
     name
 }
 
-/// Reverses [`file_name`].
+/// Reverses [`file_name`], unless that has shortened the name.
 fn member_name(file: &str) -> String {
     percent_decode_str(file).decode_utf8_lossy().into()
 }
@@ -299,9 +316,9 @@ mod tests {
     #[test]
     fn members_and_values_with_any_name_are_written() {
         let root = std::env::temp_dir().join(format!("swim-sync-{}", std::process::id()));
-        let tree = Tree { root: root.clone() };
+        let mut tree = Tree::new(root.clone());
         tree.create().expect("an empty directory");
-        let update =
+        let mut update =
             |members: &[Member]| tree.update(members, "a", &BTreeSet::new()).expect("a writable directory");
         let (a, odd) = (member("a", Status::Alive, &[("role", "web")]), "../../x");
         let b = member(odd, Status::Alive, &[("../k", "v")]);
@@ -340,6 +357,33 @@ mod tests {
 
     #[test]
     fn a_directory_with_other_files_is_rejected() {
-        assert!(Tree { root: env!("CARGO_MANIFEST_DIR").into() }.create().is_err());
+        assert!(Tree::new(env!("CARGO_MANIFEST_DIR").into()).create().is_err());
+    }
+
+    #[test]
+    fn a_removal_or_a_move_of_a_member_is_a_change_even_if_its_name_is_too_long_for_a_file() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let mut tree = Tree::new(folder.path().into());
+        tree.create().expect("an empty directory");
+        let mut update =
+            |members: &[Member]| tree.update(members, "a", &BTreeSet::new()).expect("it is written");
+        let name = "/".repeat(200);
+        let moved = Member::new(
+            &name,
+            std::net::SocketAddr::from(([127, 0, 0, 2], 1)),
+            Status::Alive,
+            BTreeMap::new(),
+        );
+        for member in [
+            member(&name, Status::Alive, &[]),
+            moved,
+            member(&name, Status::Failed, &[]),
+            member(&name, Status::Left, &[]),
+        ] {
+            let (status, members) = (member.status.as_str(), [member]);
+            assert_eq!(update(&members), [(name.clone(), status)]);
+            assert_eq!(update(&members), []);
+        }
+        assert_eq!(update(&[]), [(name, "left")]);
     }
 }

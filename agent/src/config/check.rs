@@ -14,7 +14,7 @@ use crate::clock::{self, show_date};
 use crate::config::settings::{PlainFrames, Settings};
 use crate::credentials::{self, read_bans};
 use crate::endpoint::{Endpoint, Host, is_unix};
-use crate::files::{check_folder, folder_of, follow_links, record_error};
+use crate::files::{check_folder, folder_of, follow_links, record_error, warn_if_readable};
 use crate::overrides;
 use crate::problem::{Problem, warn};
 use crate::rpc::{self, Rpc};
@@ -56,15 +56,14 @@ pub(crate) fn check_peers(settings: &Settings, bind: &Endpoint) -> Result<(), Pr
         if let Some(FamilyMismatch { own, wanted }) = mismatch(bind, peer) {
             return Err(Problem::usage(format!("cannot join {peer}, because bind is {own}; use {wanted}")));
         }
-        // Only a warning, because the node can join through its other seeds.
         if let Endpoint::Host(Host { name, .. }) = peer
             && name.split('.').all(|part| part.parse::<u32>().is_ok())
             && name.split('.').count() >= 4
             && name.parse::<IpAddr>().is_err()
         {
-            warn(&format!(
+            return Err(Problem::usage(format!(
                 "join: {name} is not an IPv4 address, which has four numbers from 0 to 255; correct it"
-            ));
+            )));
         }
     }
     if is_unix(bind) && (!settings.discover.is_empty() || settings.discover_command.is_some()) {
@@ -75,13 +74,20 @@ pub(crate) fn check_peers(settings: &Settings, bind: &Endpoint) -> Result<(), Pr
     Ok(())
 }
 
-/// Rejects an invalid token file, and commands from other hosts without a token.
+/// Rejects an invalid token file, and TCP without a token unless the operator has chosen that for this host.
 pub(crate) fn check_rpc(settings: &Settings) -> Result<(), Problem> {
-    settings.rpc_auth_file.as_deref().map(rpc::read_tokens).transpose()?;
-    match (open_host(&settings.rpc), &settings.rpc_auth_file) {
-        (Some(host), None) => Err(Problem::usage(format!(
-            "rpc = {host} would accept commands from other hosts without a token; set rpc_auth_file, or use 127.0.0.1:{}",
-            host.port
+    if let Some(file) = settings.token_file() {
+        rpc::read_tokens(file)?;
+        warn_if_readable(file, "tokens");
+        return Ok(());
+    }
+    match (open_host(&settings.rpc), &settings.rpc) {
+        (Some(host), _) => Err(Problem::usage(format!(
+            "rpc = {host} would accept commands from other hosts without a token; set rpc_auth_file to a file with one"
+        ))),
+        (None, Rpc::At(Endpoint::Host(host))) if settings.rpc_auth.is_none() => Err(Problem::usage(format!(
+            "rpc = {host} would accept commands from every user of this host; set rpc_auth_file to a file with a \
+             token, or to none to allow that"
         ))),
         _ => Ok(()),
     }
@@ -143,7 +149,7 @@ pub(crate) fn check_files(settings: &Settings) -> Result<(), Problem> {
         let folder = fs::canonicalize(folder_of(file)).unwrap_or_else(|_| folder_of(file).to_owned());
         folder.join(file.file_name().unwrap_or_default())
     };
-    let Settings { state, record, .. } = settings;
+    let (state, record) = (&settings.state_file(), &settings.record);
     if let (Some(state), Some(record)) = (state, record)
         && canonical(state) == canonical(record)
     {

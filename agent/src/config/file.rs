@@ -11,14 +11,13 @@ use crate::config::load::{GivenSetting, Layer, Origin};
 use crate::config::local_service::LocalService;
 use crate::config::settings::{Setting, Settings, Shape};
 use crate::config::table::{find, suggest_setting};
-use crate::files::{self, cannot_read};
-use crate::problem::{Problem, warn};
+use crate::config::value::excerpt;
+use crate::files::{self, cannot_read, warn_if_readable};
+use crate::problem::Problem;
 use crate::text::printable;
 
 /// Maximum size of a settings file. A larger file was probably named by mistake.
 const FILE_MAX: usize = 1 << 20;
-/// Names of settings that are also usual keys of tags.
-const COMMON_TAGS: [&str; 4] = ["name", "cluster", "zone", "service"];
 /// Text copied from a web page may contain these. They look like ordinary spaces.
 const NO_BREAK_SPACES: [char; 2] = ['\u{a0}', '\u{202f}'];
 
@@ -29,7 +28,11 @@ pub(crate) fn read(file: &Path) -> Result<Layer, Problem> {
         let advice = if is_missing { ". Create one with: swim config --example > FILE" } else { "" };
         Problem::usage(format!("{}{advice}", cannot_read("", file, &error)))
     })?;
-    parse(file, &text)
+    let layer = parse(file, &text)?;
+    if layer.get("secret").is_some() {
+        warn_if_readable(file, "key");
+    }
+    Ok(layer)
 }
 
 /// Reads the text of a settings file, or of a file with the value of one setting.
@@ -62,7 +65,7 @@ pub(crate) fn parse(file: &Path, text: &str) -> Result<Layer, Problem> {
                 || "`swim config --example` lists all settings".into(),
                 |setting| format!("did you mean {}?", setting.key),
             );
-            source.error(at, &format!("unknown setting {}; {hint}", printable(name)))
+            source.error(at, &format!("unknown setting {}; {hint}", excerpt(name)))
         })?;
         let name = setting.names().find(|known| *known == name).unwrap_or(setting.key);
         if let Some(GivenSetting { name: other, .. }) = layer.get(setting.key) {
@@ -70,30 +73,38 @@ pub(crate) fn parse(file: &Path, text: &str) -> Result<Layer, Problem> {
                 source.error(at, &format!("{other} and {name} are the same setting; remove one of them"))
             );
         }
+        if setting.shape == Shape::Pairs {
+            reject_settings_among_tags(&source, name, value)?;
+        }
         let values =
             values_of(setting, value).map_err(|(at, why)| source.error(at, &format!("{name}: {why}")))?;
-        if setting.shape == Shape::Pairs {
-            warn_of_settings_among_tags(&source, name, value);
-        }
         let origin = Origin::File { file: file.into(), line: source.line(at), key: name };
         layer.insert(setting, GivenSetting::new(name, values, origin));
     }
     Ok(layer)
 }
 
-/// Warns of settings below the header `[set]`, where TOML makes them tags.
-fn warn_of_settings_among_tags(source: &FileText<'_>, name: &str, tags: &Spanned<DeValue<'_>>) {
+/// Rejects settings below the header `[set]`, where TOML makes them tags, which all members would read.
+fn reject_settings_among_tags(
+    source: &FileText<'_>,
+    name: &str,
+    tags: &Spanned<DeValue<'_>>,
+) -> Result<(), Problem> {
     let has_header = source.text.get(tags.span()).is_some_and(|text| text.starts_with('['));
-    let (DeValue::Table(table), true) = (tags.get_ref(), has_header) else { return };
+    let (DeValue::Table(table), true) = (tags.get_ref(), has_header) else { return Ok(()) };
     for key in table.keys() {
-        let (tag, line) = (key.get_ref().as_ref(), source.line(key.span().start));
-        if find(tag).is_some() && !COMMON_TAGS.contains(&tag) {
-            warn(&format!(
-                "{}:{line}: {tag} is published as a tag. Move the setting above [{name}], or write tags as {name} = {{ ... }}",
-                source.file.display()
-            ));
+        let tag = key.get_ref().as_ref();
+        let is_quoted = source.text.get(key.span()).is_some_and(|text| text.starts_with(['"', '\'']));
+        // The setting `service` has its own header.
+        if !is_quoted && find(tag).is_some_and(|setting| setting.shape != Shape::Services) {
+            let why = format!(
+                "{tag} is a setting, but below [{name}] it would be published as a tag; move it above [{name}], or \
+                 write \"{tag}\" in quotes to mean a tag"
+            );
+            return Err(source.error(key.span().start, &why));
         }
     }
+    Ok(())
 }
 
 /// Suggests a correction for a line that is not TOML. Returns the message of the parser if there is none.

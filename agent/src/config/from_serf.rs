@@ -15,13 +15,16 @@ use crate::config::table::find;
 use crate::endpoint::{Host, PORT, parse_host};
 use crate::files::cannot_read;
 use crate::problem::Problem;
-use crate::rpc;
+use crate::rpc::{self, Auth};
 use crate::text::printable;
 
 const KEY: &str = "/etc/swim/cluster.key";
 const TOKEN: &str = "/etc/swim/rpc.token";
 /// Comment after the name of the token file, if Serf has no token.
 const NEW_TOKEN: &str = "  # new: write a token into this file, and give it to `serf` with -rpc-auth";
+/// Comment after the choice of no token.
+const NO_TOKEN: &str =
+    "  # as with Serf, every user of this host can command the node; a file with a token prevents that";
 
 /// Options of an agent, by their keys in its files.
 type Agent = Map<String, Value>;
@@ -71,13 +74,21 @@ fn convert(agent: &Agent) -> Result<String, Problem> {
         Ok(Host { port: host.port.saturating_add(1), ..host }.to_string())
     };
     let next_ports = |hosts: Vec<String>| hosts.iter().map(next_port).collect::<Result<Vec<_>, String>>();
+    let advertise = next_ports(texts("advertise")).map_err(refused)?;
+    let join = next_ports([texts("start_join"), texts("retry_join")].concat()).map_err(refused)?;
+    // Serf listens on both families for this address.
+    let has_ipv6 = advertise.iter().chain(&join).any(|host| host.starts_with('['));
+    let bind = match bind.strip_prefix("0.0.0.0") {
+        Some(port) if has_ipv6 => format!("[::]{port}"),
+        _ => bind,
+    };
     let keeps_state = !texts("snapshot_path").is_empty() || !texts("tags_file").is_empty();
     let now = [
         ("name", texts("node_name")),
         ("set", tags.into_iter().chain(role).collect()),
         ("bind", next_ports(vec![bind]).map_err(refused)?),
-        ("advertise", next_ports(texts("advertise")).map_err(refused)?),
-        ("join", next_ports([texts("start_join"), texts("retry_join")].concat()).map_err(refused)?),
+        ("advertise", advertise),
+        ("join", join),
         ("key_file", vec![KEY.into()]),
         ("state", keeps_state.then(|| "/var/lib/swim/state".into()).into_iter().collect()),
         ("preset", vec![texts("profile").pop().unwrap_or_else(|| "lan".into())]),
@@ -85,12 +96,16 @@ fn convert(agent: &Agent) -> Result<String, Problem> {
     let when_nodes_run = [("on", texts("event_handlers"))];
     let commands = texts("rpc_addr").pop().map_or_else(|| "127.0.0.1:7373".into(), with_host);
     let has_token = !texts("rpc_auth").is_empty();
-    let needs_token = has_token || open_host(&rpc::parse(&commands).map_err(refused)?).is_some();
-    let token = needs_token.then(|| TOKEN.into()).into_iter().collect();
+    let rpc = rpc::parse(&commands).map_err(refused)?;
+    let (token, comment) = match (has_token, open_host(&rpc)) {
+        (true, _) => (TOKEN, ""),
+        (false, Some(_)) => (TOKEN, NEW_TOKEN),
+        (false, None) => (Auth::NONE, NO_TOKEN),
+    };
     let mut when_agents_stopped =
-        lines(&[("rpc", vec![commands]), ("rpc_auth_file", token)]).map_err(refused)?;
-    if let Some(line) = when_agents_stopped.last_mut().filter(|_| needs_token && !has_token) {
-        line.push_str(NEW_TOKEN);
+        lines(&[("rpc", vec![commands]), ("rpc_auth_file", vec![token.into()])]).map_err(refused)?;
+    if let Some(line) = when_agents_stopped.last_mut() {
+        line.push_str(comment);
     }
 
     let mut text = lines(&now).map_err(refused)?;
@@ -524,6 +539,16 @@ mod tests {
             let all = folder.convert(&["-rpc-addr", addr]).expect("settings");
             let line = format!("# rpc_auth_file = \"{TOKEN}\"{NEW_TOKEN}");
             assert_eq!(has(&all, &line), has_token, "{all}");
+            assert_eq!(has(&all, &format!("# rpc_auth_file = \"none\"{NO_TOKEN}")), !has_token, "{all}");
+        }
+    }
+
+    #[test]
+    fn a_node_with_ipv6_seeds_listens_on_ipv6() {
+        let folder = Folder::new("ipv6", &[]);
+        for (seed, bind) in [("[2001:db8::1]:7946", "[::]"), ("192.0.2.1", "0.0.0.0")] {
+            let all = folder.convert(&["-join", seed]).expect("settings");
+            assert!(has(&all, &format!("bind = \"{bind}:7947\"")), "{all}");
         }
     }
 

@@ -20,11 +20,11 @@ use zeroize::Zeroizing;
 use crate::config::file::{self, read_text};
 use crate::config::settings::{Section, Setting, Settings, Shape, variable};
 use crate::config::table::{all_settings, find, suggest_setting};
-use crate::config::value::{has_variable, pair, refusal, script, split_values, without_quotes};
+use crate::config::value::{check_pair, has_variable, refusal, script, split_values, without_quotes};
 use crate::credentials::looks_like_key;
 use crate::endpoint::{Endpoint, Host, PORT, is_unix};
-use crate::files::{cannot_read, decode, unquoted};
-use crate::problem::{Problem, warn};
+use crate::files::{cannot_read, decode, unquoted, warn_if_readable};
+use crate::problem::Problem;
 
 /// Variable with the path of the settings file.
 const CONFIG_VARIABLE: &str = "SWIM_CONFIG";
@@ -34,6 +34,9 @@ const PREFIX: &str = "SWIM_";
 const DEFAULT_PREFIX: &str = "SWIM_DEFAULT_";
 /// Variables with the prefix that are not settings.
 const OTHER_VARIABLES: [&str; 4] = [CONFIG_VARIABLE, "SWIM_LOG", "SWIM_RPC_ADDR", "SWIM_RPC_AUTH"];
+
+/// Maximum length of one value in bytes. Linux passes no longer command to a shell.
+const VALUE_MAX: usize = 128 << 10;
 
 /// Settings that select the kind of authentication. Only one of them can be used.
 const AUTHENTICATION: [&str; 3] = ["plain", "key_file", "secret"];
@@ -155,6 +158,7 @@ impl Source {
     }
 
     pub(crate) fn load(&self) -> Result<Loaded, Problem> {
+        reject_typos()?;
         let mut given = Layer::default();
         given.override_with(read_environment(DEFAULT_PREFIX)?)?;
         given.override_with(self.file().map(file::read).transpose()?.unwrap_or_default())?;
@@ -190,7 +194,17 @@ impl Loaded {
                     settings.aliases.insert(setting.key, name);
                 }
                 let values: Vec<&str> = values.iter().map(|value| value.as_str()).collect();
+                if values.iter().any(|value| value.len() > VALUE_MAX) {
+                    return Err(Problem::usage(format!(
+                        "{origin}: a value has at most {} KiB",
+                        VALUE_MAX >> 10
+                    )));
+                }
                 check_variables(setting, &values, origin)?;
+                if setting.shape == Shape::Pairs && !matches!(origin, Origin::File { .. }) {
+                    let checked = values.iter().try_for_each(|pair| check_pair(pair));
+                    checked.map_err(|why| Problem::usage(format!("{origin}: {why}")))?;
+                }
                 (setting.set)(&mut settings, &values)
                     .map_err(|why| Problem::usage(format!("{origin}: {why}")))?;
             }
@@ -224,7 +238,7 @@ impl Loaded {
     }
 }
 
-/// Rejects values that contain a variable, because none is expanded. Where any text is valid, it only warns.
+/// Rejects values that contain a variable, because none is expanded.
 fn check_variables(setting: &Setting, values: &[&str], origin: &Origin) -> Result<(), Problem> {
     let is_command =
         matches!(setting.shape, Shape::Rules | Shape::Services) || setting.key == "discover_command";
@@ -239,13 +253,8 @@ fn check_variables(setting: &Setting, values: &[&str], origin: &Origin) -> Resul
         "name" => "remove it, and the node has the name of its host",
         _ => "write the value itself",
     };
-    let why =
-        format!("{origin}: {}", refusal(text, format_args!("variables are not expanded here; {remedy}")));
-    match setting.key {
-        "cluster" | "set" | "zone" => warn(&why),
-        _ => return Err(Problem::usage(why)),
-    }
-    Ok(())
+    let why = refusal(text, format_args!("variables are not expanded here; {remedy}"));
+    Err(Problem::usage(format!("{origin}: {why}")))
 }
 
 /// Reads all variables with a prefix.
@@ -261,14 +270,15 @@ fn read_environment(prefix: &str) -> Result<Layer, Problem> {
 
 fn given_variable(setting: &Setting, prefix: &str) -> Result<Option<GivenSetting>, Problem> {
     let mut given: Option<GivenSetting> = None;
-    // If both variables are set, the alias wins.
     for name in setting.aliases.iter().copied().chain([setting.key]) {
         let Some((text, variable)) = value_of(&variable(name).replacen(PREFIX, prefix, 1))? else {
             continue;
         };
         match &given {
             Some(GivenSetting { origin, .. }) => {
-                warn(&format!("{variable} is ignored: {origin} is the same setting; remove one of them"));
+                return Err(Problem::usage(format!(
+                    "{origin} and {variable} are the same setting; remove one of them"
+                )));
             }
             None => {
                 let values = split_values(setting, name, &text, &variable);
@@ -279,47 +289,53 @@ fn given_variable(setting: &Setting, prefix: &str) -> Result<Option<GivenSetting
     Ok(given)
 }
 
-/// Warns of variables that are probably mistyped settings.
-pub(crate) fn warn_of_typos() {
-    let names = env::vars_os().filter_map(|(name, _)| name.into_string().ok());
-    for name in names {
+/// Rejects variables that are probably mistyped settings.
+fn reject_typos() -> Result<(), Problem> {
+    let variables = env::vars_os().filter_map(|(name, value)| Some((name.into_string().ok()?, value)));
+    for (name, value) in variables {
         let Some(word) = name.strip_prefix(PREFIX).filter(|_| !OTHER_VARIABLES.contains(&&*name)) else {
             continue;
         };
         let word = word.strip_prefix("DEFAULT_").unwrap_or(word);
         let is_known = |word: &str| find(&word.to_lowercase()).is_some();
         let (whole, word) = (word, word.strip_suffix("_FILE").unwrap_or(word));
-        // Kubernetes sets `SWIM_PORT` and others for a service with the name swim.
-        let is_kubernetes = word == "PORT" || word.starts_with("PORT_") || word.starts_with("SERVICE_");
+        // Kubernetes sets `SWIM_PORT` and others for a service with the name swim, and `SWIM_DNS_PORT` for swim-dns.
+        let is_link =
+            ["tcp://", "udp://"].iter().any(|scheme| value.as_encoded_bytes().starts_with(scheme.as_bytes()));
+        let is_kubernetes =
+            is_link || word == "PORT" || word.starts_with("PORT_") || word.starts_with("SERVICE_");
         if is_known(word) || is_known(whole) || is_kubernetes {
             continue;
         }
         if let Some(setting) = suggest_setting(word) {
-            warn(&format!("unknown variable {name}; did you mean {}?", setting.variable()));
+            return Err(Problem::usage(format!(
+                "unknown variable {name}; did you mean {}?",
+                setting.variable()
+            )));
         }
     }
+    Ok(())
 }
 
-/// Returns the value of `variable` and its origin. `{variable}_FILE` takes precedence if the file can be read.
+/// Returns the value of `variable` and its origin. `{variable}_FILE` takes precedence.
 fn value_of(variable: &str) -> Result<Option<(Zeroizing<String>, String)>, Problem> {
-    let plain = variable_text(variable)?;
     let indirect = format!("{variable}_FILE");
-    let Some(file) = variable_text(&indirect)? else { return Ok(plain.map(|text| (text, variable.into()))) };
+    let Some(file) = variable_text(&indirect)? else {
+        return Ok(variable_text(variable)?.map(|text| (text, variable.into())));
+    };
     if looks_like_key(&file) {
         return Err(Problem::usage(format!("{indirect}: this is a key, not a file; set {variable} instead")));
     }
     let file =
         Path::new(if Path::new(&*file).exists() { file.as_str() } else { without_quotes(&file, &indirect) });
-    match (read_text(file).map_err(|error| cannot_read("", file, &error)), plain) {
-        (Ok(text), _) => Ok(Some((text, indirect))),
-        (Err(why), None) => {
-            Err(Problem::usage(format!("{indirect}: {why}. Correct the path, or set {variable} instead")))
-        }
-        (Err(why), Some(plain)) => {
-            warn(&format!("{indirect}: {why}. Using {variable} instead"));
-            Ok(Some((plain, variable.into())))
-        }
+    let text = read_text(file).map_err(|error| {
+        let why = cannot_read("", file, &error);
+        Problem::usage(format!("{indirect}: {why}. Correct the path, or set {variable} instead"))
+    })?;
+    if variable.ends_with("_SECRET") {
+        warn_if_readable(file, "key");
     }
+    Ok(Some((text, indirect)))
 }
 
 fn variable_text(variable: &str) -> Result<Option<Zeroizing<String>>, Problem> {
@@ -416,7 +432,7 @@ fn given(setting: &Setting, matches: &ArgMatches) -> Option<GivenSetting> {
     let texts = || matches.get_many::<String>(setting.key);
     let values = match setting.shape {
         Shape::Flag => vec!["true".into()],
-        Shape::Pairs => texts()?.filter_map(|text| pair(text, &origin)).collect(),
+        Shape::Pairs => texts()?.filter(|text| !text.is_empty()).cloned().collect(),
         Shape::Rules => texts()?.filter_map(|text| script(text, &origin)).collect(),
         _ => texts()?.flat_map(|text| split_values(setting, setting.key, text, &origin)).collect(),
     };
@@ -446,6 +462,8 @@ mod tests {
             ("name", "$HOSTNAME", host_name),
             ("name", "web-$(HOSTNAME)", host_name),
             ("name", "%H", host_name),
+            ("cluster", "${CLUSTER}", "variables are not expanded here; write the value itself"),
+            ("set", "role=${ROLE}", "variables are not expanded here; write the value itself"),
             ("name", "%COMPUTERNAME%", host_name),
             ("http", loopback, "this is a network interface; use its address, 127.0.0.1"),
             ("http", "eth99:7946", "this is a network interface; use its address, see `ip addr`"),
@@ -486,10 +504,16 @@ mod tests {
             ("name", "a$(touch b)"),
             ("bind", "[fe80::1%eth0]:1"),
             ("on", "user:a=./a $SERF_EVENT"),
-            ("cluster", "${CLUSTER}"),
             ("state", "./a$1"),
         ] {
             assert_eq!(refused(key, value), "", "{value}");
         }
+    }
+
+    #[test]
+    fn a_huge_value_is_refused_with_the_limit_and_a_long_one_is_not_quoted_whole() {
+        assert_eq!(refused("preset", &"x".repeat(900_000)), "SWIM_PRESET: a value has at most 128 KiB");
+        assert!((1..500).contains(&refused("preset", &"x".repeat(100_000)).len()));
+        assert_eq!(refused("on", &format!("user=echo {}", "x".repeat(100_000))), "");
     }
 }

@@ -13,6 +13,7 @@ mod value;
 
 use std::ffi::OsString;
 use std::fmt::Write;
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -21,6 +22,7 @@ use swim_core::{Bound, ConfigError, Instant};
 
 use crate::config::load::Origin;
 use crate::config::settings::{Preset, Section};
+use crate::credentials::{check_bans, read_bans};
 use crate::problem::{Problem, StandardOutput};
 use crate::sync::Mutex;
 use crate::time::format_duration;
@@ -29,10 +31,10 @@ pub(crate) use check::{
     check, check_files, check_own, check_peers, check_rpc, describe, identify, keyring, mode, unreachable,
 };
 pub(crate) use from_serf::explain_flag;
-pub(crate) use load::{Options, Source, missing, warn_of_typos};
+pub(crate) use load::{Options, Source, missing};
 pub(crate) use local_service::{Check, LocalService};
 pub(crate) use rule::{Rule, STATE_CHANGE};
-pub(crate) use settings::{Change, Setting, Settings};
+pub(crate) use settings::{Change, Setting, Settings, StatePath};
 pub(crate) use table::{all_settings, suggest_setting};
 pub(crate) use value::{refusal, word};
 
@@ -75,7 +77,6 @@ pub(crate) fn run(args: &ConfigArgs) -> Result<(), Problem> {
     }
     let source = Source::new(&args.options, args.file.as_ref());
     let loaded = source.load()?;
-    warn_of_typos();
     if args.what.show {
         let lines = all_settings().map(|setting| {
             let origin = loaded.origin(setting.key).map_or_else(|| "default".into(), Origin::location);
@@ -86,7 +87,9 @@ pub(crate) fn run(args: &ConfigArgs) -> Result<(), Problem> {
     let settings = &loaded.settings;
     let has_authentication = settings.plain || !settings.key_files.is_empty() || !settings.secrets.is_empty();
     if has_authentication {
-        identify(settings, &mut keyring(settings, Instant::ZERO)?)?;
+        let mut keyring = keyring(settings, Instant::ZERO)?;
+        identify(settings, &mut keyring)?;
+        check_bans(&keyring, &read_bans(&settings.bans)?)?;
     }
     check(&Settings { bind: Some(load::bind_or_default(settings)), ..settings.clone() })?;
     let subject = source.file().map_or_else(|| "the environment".into(), |file| file.display().to_string());
@@ -122,6 +125,7 @@ struct Public {
     text: String,
     /// Events with a handler.
     events: Vec<String>,
+    name_servers: Vec<SocketAddr>,
 }
 
 impl Shown {
@@ -142,6 +146,10 @@ impl Shown {
     pub(crate) fn events(&self) -> Vec<String> {
         self.0.lock().events.clone()
     }
+
+    pub(crate) fn name_servers(&self) -> Vec<SocketAddr> {
+        self.0.lock().name_servers.clone()
+    }
 }
 
 fn public(started: &Settings, read: &Settings) -> Public {
@@ -154,7 +162,7 @@ fn public(started: &Settings, read: &Settings) -> Public {
         Change::Reload => line(setting, &read, ""),
         Change::Restart => line(setting, started, ""),
     });
-    Public { text: lines.collect::<Vec<_>>().join("\n"), events }
+    Public { text: lines.collect::<Vec<_>>().join("\n"), events, name_servers: read.dns.clone() }
 }
 
 /// Returns a settings file with a description and the default of each setting. `docs/swim.toml` is a copy of it.
@@ -185,7 +193,7 @@ fn example_line(setting: &Setting) -> String {
     };
     // A parameter in the file would override the preset, so it is a comment, with the values of the other presets.
     let is_parameter = setting.section == Section::Protocol && key != "preset";
-    let others = [Preset::Lan, Preset::Wan].into_iter().filter(|_| is_parameter).filter_map(|preset| {
+    let others = [Preset::Local, Preset::Wan].into_iter().filter(|_| is_parameter).filter_map(|preset| {
         let settings = Settings { protocol: preset.config(), ..Settings::default() };
         let value = (setting.show)(&settings).filter(|value| *value != default)?;
         Some(format!("{} {value}", word(&preset)))

@@ -3,20 +3,23 @@
 use std::collections::BTreeMap;
 use std::iter;
 use std::net::SocketAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
 use clap::ValueEnum;
-use swim_core::{Config, Key, Name, ZONE};
+use swim_core::{Addr, ClusterId, Config, Key, Keyring, Name, ZONE};
 use swim_driver::internal::Selector;
 
 use crate::adapter::Adapter;
 use crate::config::local_service::LocalService;
 use crate::config::rule::Rule;
 use crate::endpoint::{Endpoint, Host, ServiceName, selector_of};
+use crate::provenance::Provenance;
 use crate::registers::Registers;
-use crate::rpc::Rpc;
+use crate::rpc::{self, Auth, Rpc};
+use crate::system;
 use crate::tags::ConfiguredTags;
+use crate::text::hexadecimal;
 
 /// The values of all settings, each within its range.
 #[derive(Clone)]
@@ -45,8 +48,8 @@ pub(crate) struct Settings {
     /// Files, or directories with such files.
     pub(crate) bans: Vec<PathBuf>,
     pub(crate) rpc: Rpc,
-    pub(crate) rpc_auth_file: Option<PathBuf>,
-    pub(crate) state: Option<PathBuf>,
+    pub(crate) rpc_auth: Option<Auth>,
+    pub(crate) state: StatePath,
     pub(crate) state_interval: Duration,
     pub(crate) store: swim_talk::StoreConfig,
     pub(crate) lock_voters: Vec<String>,
@@ -91,8 +94,8 @@ impl Default for Settings {
             identity_required: false,
             bans: Vec::new(),
             rpc: Rpc::Own,
-            rpc_auth_file: None,
-            state: None,
+            rpc_auth: None,
+            state: StatePath::Default,
             state_interval: Duration::from_secs(30),
             store: swim_talk::StoreConfig::new(),
             lock_voters: Vec::new(),
@@ -107,8 +110,8 @@ impl Default for Settings {
             on_timeout: None,
             services: Vec::new(),
             check_interval: Duration::from_secs(10),
-            preset: Preset::Local,
-            protocol: Preset::Local.config(),
+            preset: Preset::Lan,
+            protocol: Preset::Lan.config(),
         }
     }
 }
@@ -122,9 +125,36 @@ impl Settings {
         }
     }
 
+    /// Returns the file with the tokens that clients need.
+    pub(crate) fn token_file(&self) -> Option<&Path> {
+        self.rpc_auth.as_ref()?.file()
+    }
+
+    /// Returns the state file. The default needs a name of the node, and a home of its user.
+    pub(crate) fn state_file(&self) -> Option<PathBuf> {
+        match &self.state {
+            StatePath::Default => {
+                let [cluster, name] = [&*self.cluster, self.name.as_ref()?.as_str()].map(rpc::stem);
+                Some(system::state_folder()?.join("swim").join(cluster).join(format!("{name}.state")))
+            }
+            StatePath::At(file) => Some(file.clone()),
+            StatePath::Off => None,
+        }
+    }
+
     /// Returns whether any setting names or finds other members.
     pub(crate) fn has_seeds(&self) -> bool {
         !self.peers.is_empty() || !self.discover.is_empty() || self.discover_command.is_some()
+    }
+
+    /// Describes the node of these settings, with their keys and its advertised address.
+    pub(crate) fn provenance(&self, name: &Name, keyring: &Keyring, addr: &Addr) -> Provenance {
+        let peers = self.peers.iter().map(ToString::to_string);
+        let names = self.discover.iter().map(ToString::to_string);
+        // The command may contain secrets.
+        let command =
+            self.discover_command.iter().map(|command| hexadecimal(ClusterId::from_name(command).as_bytes()));
+        Provenance::new(&self.cluster, name, keyring, peers.chain(names).chain(command).collect(), addr)
     }
 
     /// Returns the tags of the node, including the zone.
@@ -140,6 +170,15 @@ impl Settings {
     pub(crate) fn name_of(&self, setting: &Setting) -> &'static str {
         self.aliases.get(setting.key).copied().unwrap_or(setting.key)
     }
+}
+
+/// Where a node keeps its state.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum StatePath {
+    /// In the platform's folder for this user, by cluster and name.
+    Default,
+    At(PathBuf),
+    Off,
 }
 
 /// Policy of a node with a key for unsealed frames.

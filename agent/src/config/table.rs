@@ -8,16 +8,15 @@ use swim_core::{Name, read_zone};
 use swim_talk::LockSettings;
 
 use crate::config::local_service::LocalService;
-use crate::config::settings::{Change, Section, Setting, Settings, Shape};
+use crate::config::settings::{Change, Section, Setting, Settings, Shape, StatePath};
 use crate::config::value::{
     self, choice, count, file, files, flag, moment, nearest, one, parse_all, quote, quote_all, quote_time,
     read, refusal, time, word,
 };
 use crate::credentials::looks_like_key;
 use crate::endpoint::{DNS_PORT, HTTP_PORT, PORT, parse_peer, parse_selectable, parse_server};
-use crate::problem::warn;
 use crate::registers::{INVALID_ZONE, SERVICE_PREFIX};
-use crate::rpc;
+use crate::rpc::{self, Auth};
 use crate::time::format_date;
 
 pub(crate) fn all_settings() -> impl Iterator<Item = &'static Setting> + Clone {
@@ -348,7 +347,7 @@ const SETTINGS: &[Setting] = &[
         metavar: "TIME",
         help: "Time after which plain frames are always refused",
         sample: "\"2030-01-31T12:00:00Z\"",
-        range: "a time in UTC, at most 30 days away; required unless plain_frames is refuse",
+        range: "a time, in UTC unless it has an offset, at most 30 days away; required unless plain_frames is refuse",
         change: Change::Reload,
         set: |settings, values| moment(one(values)).map(|time| settings.plain_until = Some(time)),
         show: |settings| settings.plain_until.map(|time| quote(format_date(time))),
@@ -396,7 +395,7 @@ const SETTINGS: &[Setting] = &[
         section: Section::Authentication,
         metavar: "FILE",
         help: "Files with bans, see `swim ban`, or directories with such files. The node reads them at each start, so that \
-               bans persist even if all members without `state` stop at the same time",
+               bans persist even if all members lose their state",
         sample: "[\"/etc/swim/db-3.ban\"]",
         range: "files or directories",
         shape: Shape::List,
@@ -425,12 +424,22 @@ const SETTINGS: &[Setting] = &[
         section: Section::Commands,
         metavar: "FILE",
         help: "File with the token that commands need, or with a line NAME RIGHT TOKEN for each client, where RIGHT is read, \
-               events, send or all. Required if rpc accepts commands from other hosts",
+               events, send or all. Required if rpc is HOST:PORT; on a loopback address, none lets every local user \
+               command the node",
         sample: "\"rpc.token\"",
-        range: "a file",
+        range: "a file, or none",
         change: Change::Reload,
-        set: |settings, values| file(one(values)).map(|file| settings.rpc_auth_file = Some(file)),
-        show: |settings| settings.rpc_auth_file.as_ref().map(|file| quote(file.display())),
+        set: |settings, values| {
+            settings.rpc_auth = Some(match one(values) {
+                Auth::NONE => Auth::None,
+                text => Auth::File(file(text)?),
+            });
+            Ok(())
+        },
+        show: |settings| match settings.rpc_auth.as_ref()? {
+            Auth::File(file) => Some(quote(file.display())),
+            Auth::None => Some(quote(Auth::NONE)),
+        },
         ..COMMON
     },
     Setting {
@@ -438,8 +447,8 @@ const SETTINGS: &[Setting] = &[
         synonyms: &["voters"],
         section: Section::Commands,
         metavar: "NAME",
-        help: "Members that grant the locks of `swim lock`; the same on all nodes. Set `state` on each voter, so that its \
-               token counter survives a restart",
+        help: "Members that grant the locks of `swim lock`; the same on all nodes. Each voter keeps its token counter \
+               beside its `state`",
         sample: "[\"db-1\", \"db-2\", \"db-3\"]",
         range: "1, 3 or 5 names",
         shape: Shape::List,
@@ -457,7 +466,7 @@ const SETTINGS: &[Setting] = &[
             }
             if let Some(name) = values.iter().find(|name| name.contains(['"', '\'', '[', ']'])) {
                 let why = "quotes and brackets are part of the name; outside of a settings file, write a,b,c";
-                warn(&format!("lock_voters: {}", refusal(name, why)));
+                return Err(refusal(name, why));
             }
             settings.lock_voters = values.iter().map(ToString::to_string).collect();
             Ok(())
@@ -485,11 +494,22 @@ const SETTINGS: &[Setting] = &[
         synonyms: &["state_file", "data_dir", "data", "snapshot", "snapshot_path", "rejoin", "tags_file"],
         section: Section::State,
         metavar: "FILE",
-        help: "File for the state of this node. After a restart, the node joins the members in it, even without join",
+        help: "File for the state of this node, or off. After a restart, the node has the tags, keys and state channels in \
+               it, and joins its members, even without join. ~/.local/state/swim/CLUSTER/NAME.state if not given",
         sample: "\"/var/lib/swim/state\"",
-        range: "a file in a writable directory",
-        set: |settings, values| file(one(values)).map(|file| settings.state = Some(file)),
-        show: |settings| settings.state.as_ref().map(|file| quote(file.display())),
+        range: "a file in a writable directory, or off",
+        set: |settings, values| {
+            settings.state = match one(values) {
+                "off" => StatePath::Off,
+                text => StatePath::At(file(text)?),
+            };
+            Ok(())
+        },
+        show: |settings| match &settings.state {
+            StatePath::Default => None,
+            StatePath::At(file) => Some(quote(file.display())),
+            StatePath::Off => Some(quote("off")),
+        },
         ..COMMON
     },
     Setting {

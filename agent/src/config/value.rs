@@ -48,7 +48,7 @@ pub(crate) fn split_values(setting: &Setting, name: &str, text: &str, origin: &s
         Shape::Pairs if name != setting.key => {
             split(bare, |_, part| !part.contains('=')).into_iter().map(Into::into).collect()
         }
-        Shape::Pairs => pairs(bare, origin),
+        Shape::Pairs => pairs(bare),
         Shape::Rules => rules(bare),
         // A command may contain any character except a line break.
         Shape::Services => lines(bare).map(Into::into).collect(),
@@ -60,16 +60,18 @@ pub(crate) fn script(text: &str, origin: &str) -> Option<String> {
     Some(without_quotes(text, origin)).filter(|script| !script.is_empty()).map(Into::into)
 }
 
-/// Returns the `KEY=VALUE` of one option. The value may contain commas.
-pub(crate) fn pair(text: &str, origin: &str) -> Option<String> {
-    if let [first, _, ..] = &*split(text, |_, part| !begins_with_key(part)) {
-        let (key, value) = text.split_once('=').unwrap_or((first, ""));
-        let (key, value) = (printable(key), printable(value));
-        warn(&format!(
-            "{origin}: the value of {key} is '{value}', including the commas. Repeat {origin} for another value"
-        ));
-    }
-    (!text.is_empty()).then(|| text.into())
+/// Rejects a `KEY=VALUE` from the command line or the environment that may be meant as several tags, or without its
+/// quotes.
+pub(crate) fn check_pair(pair: &str) -> Result<(), String> {
+    let Some((_, value)) = pair.split_once('=') else { return Ok(()) };
+    let why = if may_hide_a_tag(value) {
+        "this may be several tags; give each its own --set, or write the tags in a settings file"
+    } else if unquoted(value).len() < value.trim().len() {
+        "the quotes would be part of the value; remove them, or write the tag in a settings file"
+    } else {
+        return Ok(());
+    };
+    Err(refusal(pair, why))
 }
 
 /// Removes quotes around a value. A shell has removed them already, but `docker run --env-file` keeps them.
@@ -106,20 +108,10 @@ fn is_comment(line: &str) -> bool {
 }
 
 /// Splits text at commas and line breaks that are followed by `KEY=`. Others belong to the value.
-fn pairs(text: &str, origin: &str) -> Vec<String> {
+fn pairs(text: &str) -> Vec<String> {
     let pairs = split(text, |_, part| !begins_with_key(part)).into_iter().map(|pair| {
         let Some((key, value)) = pair.split_once('=') else { return pair.into() };
         let (key, value) = (key.trim_end(), value.trim_start());
-        if unquoted(value).len() < value.len() {
-            let key = printable(key);
-            warn(&format!("{origin}: the quotes around the value of {key} are part of the value"));
-        }
-        if may_hide_a_tag(value) {
-            let (key, value) = (printable(key), printable(value));
-            warn(&format!(
-                "{origin}: the value of {key} is '{value}'. If that is not one value, use a settings file"
-            ));
-        }
         format!("{key}={value}")
     });
     pairs.collect()
@@ -135,7 +127,7 @@ fn begins_with_key(part: &str) -> bool {
         && !key.contains('/')
 }
 
-/// Whether a value continues with a comment line, or with a tag whose key has a slash, such as `example.org/team=db`.
+/// Whether a value continues with a comment line, or with a tag, whose key may have a slash: `example.org/team=db`.
 fn may_hide_a_tag(value: &str) -> bool {
     let is_tag = |part: &str| !part.starts_with('/') && begins_with_key(&part.replace('/', ""));
     value.split([',', '\n']).skip(1).map(str::trim).any(is_tag) || lines(value).skip(1).any(is_comment)
@@ -166,7 +158,14 @@ pub(crate) fn one<'a>(values: &[&'a str]) -> &'a str {
 
 /// Formats an error about a value. Possible keys are hidden.
 pub(crate) fn refusal(text: &str, why: impl Display) -> String {
-    format!("'{}': {why}", printable(&without_keys(text)))
+    format!("'{}': {why}", excerpt(&without_keys(text)))
+}
+
+/// Returns the beginning of a text for an error.
+pub(crate) fn excerpt(text: &str) -> String {
+    const BYTES_MAX: usize = 300;
+    let (start, rest) = text.split_at(text.floor_char_boundary(BYTES_MAX));
+    printable(start) + if rest.is_empty() { "" } else { "..." }
 }
 
 /// Parses a value, and adds it to the error.
@@ -214,17 +213,9 @@ pub(crate) fn time(text: &str) -> Result<Duration, String> {
         .map_err(|_| refusal(text, "expected a duration with a unit, such as 500ms, 2s or 1h 30m"))
 }
 
-/// Parses a date and time in UTC.
+/// Parses a date and time.
 pub(crate) fn moment(text: &str) -> Result<SystemTime, String> {
-    match parse_date(text) {
-        Some((time, false)) => Ok(time),
-        // Existing settings may have this spelling, so it stays valid.
-        Some((time, true)) if text.contains('.') && text.contains('+') => {
-            warn(&refusal(text, "the offset is ignored; write the time in UTC"));
-            Ok(time)
-        }
-        _ => Err(refusal(text, "expected a time in UTC, such as 2030-01-31T12:00:00Z")),
-    }
+    parse_date(text).ok_or_else(|| refusal(text, "expected a date and a time, such as 2030-01-31T12:00:00Z"))
 }
 
 /// Parses a whole number. Returns `largest` for one that exceeds its type, so that the error names the range of the
@@ -260,7 +251,11 @@ pub(crate) fn nearest<'a>(text: &str, known: impl Iterator<Item = &'a str>) -> O
     // Most typing errors change one or two letters. In a short word, two changes make another word.
     let distance_max = if text.len() < 5 { 1 } else { 2 };
     let distance = |known: &str| strsim::damerau_levenshtein(text, known);
-    known.min_by_key(|known| distance(known)).filter(|known| distance(known) <= distance_max)
+    // The distance to a huge text takes seconds.
+    known
+        .filter(|known| text.len() <= 4 * known.len())
+        .min_by_key(|known| distance(known))
+        .filter(|known| distance(known) <= distance_max)
 }
 
 /// Parses a list of `KEY=VALUE`. The last value of a key wins.
@@ -271,11 +266,9 @@ pub(crate) fn registers(texts: &[&str]) -> Result<Registers, String> {
         check_zone(key, value).map_err(|why| refusal(text, why))?;
         Ok((key.to_owned(), value.to_owned()))
     });
-    let mut registers = pairs.collect::<Result<Registers, String>>()?;
-    for key in [VERSION, IDENTITY] {
-        if registers.remove(key).is_some() {
-            warn(&format!("{key} is ignored, because the node sets it itself; choose another key"));
-        }
+    let registers = pairs.collect::<Result<Registers, String>>()?;
+    if let Some(key) = [VERSION, IDENTITY].into_iter().find(|key| registers.contains_key(*key)) {
+        return Err(format!("the node sets {key} itself; choose another key"));
     }
     registers::check(&registers)?;
     Ok(registers)

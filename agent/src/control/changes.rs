@@ -7,16 +7,15 @@ use crate::adapter::NodeAccess;
 use crate::credentials::read_key;
 use crate::departures::Departures;
 use crate::overrides::Overrides;
-use crate::registers::{VERSION, check_zone, is_reserved};
+use crate::registers::{check_zone, is_reserved};
 use crate::reports::Membership;
 use crate::reports::members::entry;
 
 /// Removes tags, and then sets others.
 pub(crate) fn set_tags(handle: &impl NodeAccess, overrides: &Overrides, tags: &Tags) -> Result<(), String> {
-    let reserved =
-        tags.delete_tags.iter().chain(tags.tags.keys()).find(|key| is_reserved(key) && *key != VERSION);
+    let reserved = tags.delete_tags.iter().chain(tags.tags.keys()).find(|key| is_reserved(key));
     if let Some(key) = reserved {
-        return Err(format!("{key} is reserved for messages between members"));
+        return Err(format!("{key} is reserved for the node itself; choose another key"));
     }
     for (key, value) in &tags.tags {
         check_zone(key, value).map_err(|why| format!("{key}: {why}"))?;
@@ -35,10 +34,11 @@ pub(crate) fn force_leave(
     if let Ok(member) = Name::new(name) {
         handle.with(|talk, now| talk.dismiss(now, member.id()));
     }
+    let now = handle.now();
     handle.with_node(|node| {
         // Before the removal, which drops an inherited failure.
         let member = entry(node, name).or_else(|| departures.inherited_entry(name));
-        Some(Membership { fact: departures.remove(node, name, prune)?, member })
+        Some(Membership { fact: departures.remove(node, name, prune, now)?, member })
     })
 }
 

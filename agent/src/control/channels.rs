@@ -1,6 +1,5 @@
 //! State channels, for clients. They are read and written with internal queries, which this node answers itself.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use serf_rpc::{Query, Record, to_msgpack};
@@ -11,8 +10,9 @@ use swim_core::internal::{ENDED_PEERS, LOST_PEERS};
 use swim_core::{Contact, Node};
 use swim_driver::ChannelState;
 
+use super::contact::{KNOWS, Subject, require};
 use crate::adapter::Handle;
-use crate::text::abbreviate;
+use crate::discovery::ExpectedPeers;
 
 /// Query for the channels with a prefix, which is its payload. The payload of a response is a [`ChannelWrite`].
 /// A failure precedes them if this node cannot know all channels.
@@ -27,18 +27,28 @@ pub(crate) const REMOVE: &str = "_serf_state_remove";
 /// The name of a channel and its value, which is `None` after a removal. The response is from its writer.
 pub(crate) type ChannelWrite = (String, Option<Vec<u8>>);
 
-/// A seed is an address, at which any member may run. So no dismissal of a member ends the wait for it.
-const LOST_SEED: &str = "If a seed is gone for good, remove it from `join` and restart this node";
-
 /// Time for which a client waits until another member has its write, and the interval for checking that.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(5);
 const CONFIRM_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Returns the responses to one of the queries above, or `None` for another query.
-pub(super) fn answer(handle: &Handle, query: &Query) -> Option<Result<Boxed<Record>, String>> {
+/// Returns the responses to one of the queries above or to [`KNOWS`], or `None` for another query.
+pub(super) fn answer(
+    handle: &Handle,
+    peers: &ExpectedPeers,
+    query: &Query,
+) -> Option<Result<Boxed<Record>, String>> {
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     let written = match &*query.name {
-        LIST => return Some(Ok(list(handle.clone(), text(&query.payload)))),
+        KNOWS => {
+            return Some(Ok(doubt(handle, peers, Subject::from_bytes(&query.payload))
+                .chain(stream::once(Record::Done))
+                .boxed()));
+        }
+        LIST => {
+            return Some(Ok(doubt(handle, peers, Subject::Values)
+                .chain(list(handle.clone(), text(&query.payload)))
+                .boxed()));
+        }
         CHANGES => {
             return Some(Ok(handle
                 .watch_states(&text(&query.payload))
@@ -61,16 +71,18 @@ pub(super) fn split_write(payload: &[u8]) -> (String, &[u8]) {
     (String::from_utf8_lossy(parts.next().unwrap_or_default()).into(), parts.next().unwrap_or_default())
 }
 
+/// Returns a failure if the node does not know the subject.
+fn doubt(handle: &Handle, peers: &ExpectedPeers, subject: Subject) -> Boxed<Record> {
+    let (handle, peers) = (handle.clone(), peers.clone());
+    let failure =
+        async move { require(&handle, &peers, subject).await.err().map(|why| failed(&handle, why)) };
+    stream::once_future(failure).flat_map(stream::iter).boxed()
+}
+
+/// Reads the channels when the stream is first polled.
 fn list(handle: Handle, prefix: String) -> Boxed<Record> {
-    let records = async move {
-        let why = match handle.joined().await {
-            Err(error) => Some(error.to_string()),
-            Ok(()) => handle.with_node(explain_ignorance),
-        };
-        let failure = why.map(|why| failed(&handle, format!("values may be missing: {why}")));
-        let states = handle.states(&prefix);
-        stream::iter(failure.into_iter().chain(states.into_iter().filter_map(|state| record(&state))))
-    };
+    let records =
+        async move { stream::iter(handle.states(&prefix).into_iter().filter_map(|state| record(&state))) };
     stream::once_future(records).flatten().chain(stream::once(Record::Done)).boxed()
 }
 
@@ -101,23 +113,6 @@ fn confirmation(handle: Handle) -> Boxed<Record> {
 fn lost_peers(handle: &Handle) -> Option<String> {
     let why = if handle.contact() == Contact::Last { ENDED_PEERS } else { LOST_PEERS };
     handle.with_node(Node::has_lost_peers).then(|| why.into())
-}
-
-/// Returns why the node cannot know all channels, or `None` if it does.
-fn explain_ignorance(node: &Node) -> Option<String> {
-    let missing: BTreeSet<_> = node.missing().map(|member| member.name().as_str()).collect();
-    match node.contact() {
-        contact if contact.knows_cluster() => None,
-        // No list shows them.
-        _ if !missing.is_empty() => Some(format!(
-            "earlier members do not respond ({}); if one will not return, run `swim force-leave NAME --prune`. \
-             {LOST_SEED}",
-            abbreviate(missing.into_iter())
-        )),
-        Contact::CutOff => Some(LOST_PEERS.into()),
-        Contact::PresumedFirst => Some(format!("{}. {LOST_SEED}", node.join_error())),
-        _ => Some(node.join_error().to_string()),
-    }
 }
 
 fn record(state: &ChannelState) -> Option<Record> {

@@ -8,7 +8,7 @@ use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
 use serde_json::json;
-use serf_rpc::{Call, Change, EventFilter, LogLevel, Record, Reply, Request, ServerSession, Status};
+use serf_rpc::{Call, Change, EventFilter, LogLevel, Record, Reply, Request, Right, ServerSession, Status};
 use smol::channel::{self, Receiver, Sender};
 use smol::future::FutureExt;
 use smol::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
@@ -36,6 +36,9 @@ use crate::time::format_log_date;
 const RECORDS_MAX: usize = 64;
 /// Time for a client to read what is sent at once.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Time for a refused client to send the rest of its request.
+const LINGER_TIMEOUT: Duration = Duration::from_secs(1);
 
 struct Client {
     agent: Arc<Agent>,
@@ -108,6 +111,9 @@ impl Client {
                 continue;
             }
             if self.session.has_ended() {
+                // Unread input would reset the connection before the client has read the reason.
+                stream.close().await?;
+                timeout(LINGER_TIMEOUT, smol::io::copy(stream, smol::io::sink())).await?;
                 return Ok(());
             }
             self.slot.renew(pending.is_some() || !self.streams.is_empty());
@@ -181,12 +187,15 @@ impl Client {
             Request::Monitor(monitor) => {
                 let level = monitor.log_level.parse();
                 let level = level.map_err(|error: serf_rpc::UnknownLevel| error.to_string())?;
-                self.start_stream(seq, log_records(&self.agent.feed, level));
+                self.start_stream(
+                    seq,
+                    log_records(&self.agent.feed, level, self.session.right() == Right::All),
+                );
             }
             Request::Query(query) => {
-                let Agent { handle, store, locks, .. } = &*self.agent;
+                let Agent { handle, store, locks, peers, .. } = &*self.agent;
                 let values =
-                    stores::read(handle, *store, &query).or_else(|| channels::answer(handle, &query));
+                    stores::read(handle, *store, &query).or_else(|| channels::answer(handle, peers, &query));
                 match values.or_else(|| self.lock.answer(locks.as_ref().map(|node| &node.locks), &query)) {
                     Some(values) => self.start_stream(seq, values?),
                     None => self.start_stream(seq, answer_records(self.agent.start_query(&query)?)),
@@ -325,7 +334,11 @@ fn event_records(
 ) -> impl Stream<Item = Record> + use<> {
     let is_passive = filter.is_passive();
     let reports_losses = filter.accepts(&Record::Missed(0));
-    let is_wanted = move |event: &SerfEvent| record(event).is_some_and(|record| filter.accepts(&record));
+    let gets_joins = filter.accepts(&Record::Members { change: Change::Join, members: Vec::new() });
+    let is_wanted = move |event: &SerfEvent| match event {
+        SerfEvent::UpdateInJoin(_) if gets_joins => false,
+        event => record(event).is_some_and(|record| filter.accepts(&record)),
+    };
     events.subscribe(EVENTS_MAX, Some(Loss::Client), is_wanted).into_stream().filter_map(move |received| {
         match received {
             Received::Item(event) => {
@@ -343,19 +356,8 @@ fn event_records(
 /// Converts an event for clients of Serf. Returns `None` for events that Serf does not have.
 fn record(event: &SerfEvent) -> Option<Record> {
     Some(match event {
-        SerfEvent::Members { change, members } => {
-            let status = match change {
-                Change::Failed | Change::Banned => Status::Failed,
-                Change::Leave | Change::Reap => Status::Left,
-                _ => Status::Alive,
-            };
-            let to_member = |Entry { peer, registers }: &Entry| {
-                let registers = registers.iter().map(|(key, value)| (&**key, &**value));
-                members::to_member(peer.name.as_str(), &peer.addr, status, registers)
-            };
-            let members = members.iter().map(to_member).collect();
-            Record::Members { change: *change, members }
-        }
+        SerfEvent::Members { change, members } => members_record(*change, members),
+        SerfEvent::UpdateInJoin(members) => members_record(Change::Update, members),
         SerfEvent::User(event) => Record::User {
             coalesce: event.coalesce,
             time: event.time,
@@ -372,9 +374,25 @@ fn record(event: &SerfEvent) -> Option<Record> {
     })
 }
 
-/// Returns recent log lines, and then new ones.
-fn log_records(feed: &Feed, least: LogLevel) -> impl Stream<Item = Record> + use<> {
-    let record = |line: &LogLine| Record::Log(format!("{} {}", stamp(line), line.text));
+fn members_record(change: Change, members: &[Entry]) -> Record {
+    let status = match change {
+        Change::Failed | Change::Banned => Status::Failed,
+        Change::Leave | Change::Reap => Status::Left,
+        _ => Status::Alive,
+    };
+    let to_member = |Entry { peer, registers }: &Entry| {
+        let registers = registers.iter().map(|(key, value)| (&**key, &**value));
+        members::to_member(peer.name.as_str(), &peer.addr, status, registers)
+    };
+    Record::Members { change, members: members.iter().map(to_member).collect() }
+}
+
+/// Returns recent log lines, and then new ones. Commands and their output may contain secrets, so only a client with
+/// all rights gets them.
+fn log_records(feed: &Feed, least: LogLevel, has_all_rights: bool) -> impl Stream<Item = Record> + use<> {
+    let record = move |line: &LogLine| {
+        Record::Log(format!("{} {}", stamp(line), if has_all_rights { &line.text } else { line.public() }))
+    };
     feed.subscribe_to_log(least).into_stream().filter_map(move |received| match received {
         Received::Item(report) => match &*report {
             Report::Log(line) => Some(record(line)),

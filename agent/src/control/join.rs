@@ -1,14 +1,17 @@
 //! The request of `swim join`, which succeeds if any of its members responds at any address.
 
-use std::collections::VecDeque;
-use std::net::ToSocketAddrs;
+use std::collections::{BTreeSet, VecDeque};
+use std::iter;
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use smol::Timer;
+use smol::channel::{self, Receiver};
 use swim_core::{Addr, JoinFailure};
+use swim_driver::internal::Lookups;
 
 use crate::adapter::{Handle, has_route, is_own};
-use crate::discovery::explain_own_addrs;
+use crate::discovery::{Target, explain_own_addrs};
 use crate::endpoint::{Endpoint, parse_peer};
 use crate::mismatch::{Mismatch, is_serf_agent};
 use crate::text::join_failure;
@@ -21,24 +24,33 @@ const SEEDS_AT_ONCE: usize = 3;
 /// Number of addresses of one name that are tried. The client waits for each silent one.
 const ADDRESSES_MAX: usize = 8;
 
-/// Returns the number of members that responded.
-pub(super) async fn join(handle: &Handle, members: Vec<String>) -> Result<u32, String> {
-    let (resolved, mut failures) = smol::unblock(move || resolve(&members)).await?;
-    let (mut own, mut others) = (Vec::new(), Vec::new());
-    for mut addrs in resolved {
-        // If this node can send to none of them, the attempt says why.
-        if addrs.iter().any(|addr| handle.can_reach(addr)) {
-            addrs.retain(|addr| handle.can_reach(addr));
+/// Returns the number of members that responded. `servers` are the name servers of the settings.
+pub(super) async fn join(handle: &Handle, members: &[String], servers: &[SocketAddr]) -> Result<u32, String> {
+    let (mut resolved, lookups) = resolve(members, servers)?;
+    let (mut own, mut failures, mut joined, mut has_others) = (Vec::new(), Vec::new(), 0, false);
+    // A slow lookup must not delay the join through the members that are known already.
+    loop {
+        let mut others = Vec::new();
+        for result in resolved.drain(..).chain(iter::from_fn(|| lookups.try_recv().ok())) {
+            let Ok(mut addrs) = result.map_err(|why| failures.push(why)) else { continue };
+            // If this node can send to none of them, the attempt says why.
+            if addrs.iter().any(|addr| handle.can_reach(addr)) {
+                addrs.retain(|addr| handle.can_reach(addr));
+            }
+            own.extend(addrs.iter().find(|addr| is_own(handle, addr)).cloned());
+            others.push(addrs.into_iter().filter(|addr| !is_own(handle, addr)).take(ADDRESSES_MAX).collect());
         }
-        own.extend(addrs.iter().find(|addr| is_own(handle, addr)).cloned());
-        others.push(addrs.into_iter().filter(|addr| !is_own(handle, addr)).take(ADDRESSES_MAX).collect());
+        has_others |= !others.iter().all(VecDeque::is_empty);
+        joined += try_each(others, |seeds| join_seeds(handle, seeds), &mut failures).await;
+        let Ok(next) = lookups.recv().await else { break };
+        resolved.push(next);
     }
     let is_alone = handle.with_node(|node| node.members().count()) == 1;
-    if is_alone && !own.is_empty() && others.iter().all(VecDeque::is_empty) {
+    if is_alone && !own.is_empty() && !has_others {
         failures.push(explain_own_addrs(&own));
         return Err(failures.join("; "));
     }
-    match try_each(others, |seeds| join_seeds(handle, seeds), &mut failures).await {
+    match joined {
         // Hosts may share one list that contains all of them, and the other nodes may not have started yet.
         0 if !own.is_empty() => Ok(u32::try_from(own.len()).unwrap_or(u32::MAX)),
         0 => Err(failures.join("; ")),
@@ -46,23 +58,40 @@ pub(super) async fn join(handle: &Handle, members: Vec<String>) -> Result<u32, S
     }
 }
 
-/// Returns the addresses of each member, and the lookups that failed. Blocks while host names are looked up.
-fn resolve(members: &[String]) -> Result<(Vec<Vec<Addr>>, Vec<String>), String> {
+/// The addresses of one member, or why there are none.
+type Resolved = Result<Vec<Addr>, String>;
+
+/// Returns the members that are addresses. The node's own lookups add the names as their results arrive.
+fn resolve(
+    members: &[String],
+    servers: &[SocketAddr],
+) -> Result<(Vec<Resolved>, Receiver<Resolved>), String> {
     if members.is_empty() {
         return Err("no member to join was given".into());
     }
-    let (mut found, mut failures) = (Vec::new(), Vec::new());
+    let (mut known, mut names) = (Vec::new(), BTreeSet::new());
     for member in members {
-        match parse_peer(member).map_err(|why| format!("{member}: {why}"))? {
-            Endpoint::Unix(addr) => found.push(vec![addr]),
-            Endpoint::Host(host) => match (host.name.as_str(), host.port).to_socket_addrs() {
-                Ok(addrs) => found.push(addrs.map(Addr::from).collect()),
-                Err(error) => failures.push(format!("{member}: {error}")),
-            },
-            _ => failures.push(format!("{member}: unsupported kind of address")),
+        let endpoint = parse_peer(member).map_err(|why| format!("{member}: {why}"))?;
+        match (endpoint.addr(), endpoint) {
+            (Some(addr), _) => known.push(Ok(vec![addr])),
+            (None, Endpoint::Host(host)) => drop(names.insert(Target::host(host, servers))),
+            _ => known.push(Err(format!("{member}: unsupported kind of address"))),
         }
     }
-    Ok((found, failures))
+    let (sender, lookups) = channel::unbounded();
+    let look_up = move || {
+        // Sending fails if the client has disconnected.
+        for (name, found) in Lookups::default().begin(&names.iter().cloned().collect::<Vec<_>>()) {
+            let found = found.map(|addrs| addrs.into_iter().map(Addr::from).collect());
+            let _ = sender.try_send(found.map_err(|why| format!("{name}: {why}")));
+            names.remove(&name);
+        }
+        for name in names {
+            let _ = sender.try_send(Err(format!("{name}: no name server responds")));
+        }
+    };
+    smol::unblock(look_up).detach();
+    Ok((known, lookups))
 }
 
 /// Tries the addresses of each member until one responds, and returns the number of such members.
@@ -145,7 +174,6 @@ async fn wait_for_outcomes(handle: &Handle, seeds: &[Addr]) -> Vec<Option<Result
 mod tests {
     use std::cell::RefCell;
     use std::future::ready;
-    use std::net::SocketAddr;
 
     use smol::future::block_on;
 

@@ -6,6 +6,7 @@
 pub(crate) mod changes;
 pub(crate) mod channels;
 mod client;
+pub(crate) mod contact;
 mod join;
 mod keys;
 pub(crate) mod locks;
@@ -31,6 +32,7 @@ use swim_core::{Addr, Name};
 
 use crate::adapter::{Handle, own_name};
 use crate::config::{Settings, Shown};
+use crate::discovery::ExpectedPeers;
 use crate::endpoint::{Endpoint, listen};
 use crate::overrides::Overrides;
 use crate::ports::{self, ClientLimit, retry_open};
@@ -64,6 +66,7 @@ struct Agent {
     events: Hub<SerfEvent>,
     messages: Messages,
     troubles: Troubles,
+    peers: ExpectedPeers,
     overrides: Overrides,
     /// Removes registers about maintenance when it ends.
     maintenance: Mutex<Option<Task<()>>>,
@@ -88,6 +91,7 @@ pub(crate) struct Control {
 
 impl Control {
     /// Starts serving commands. If the socket cannot be opened, the node runs without it and retries.
+    #[allow(clippy::too_many_arguments, reason = "commands reach each part of the node")]
     pub(crate) fn start(
         settings: &Settings,
         feed: &Feed,
@@ -95,10 +99,11 @@ impl Control {
         overrides: &Overrides,
         events: &Hub<SerfEvent>,
         troubles: &Troubles,
+        peers: &ExpectedPeers,
         leave: impl Fn() + Send + Sync + 'static,
     ) -> Result<Self, Problem> {
         let handle = troubles.handle();
-        let tokens = settings.rpc_auth_file.as_deref().map(rpc::read_tokens).transpose()?;
+        let tokens = settings.token_file().map(rpc::read_tokens).transpose()?;
         let messages = Messages::start(handle.clone(), feed.clone(), output.clone());
         let (pending_replies, replies_sent) = mpsc::channel();
         let agent = Arc::new(Agent {
@@ -109,12 +114,13 @@ impl Control {
             output: output.clone(),
             events: events.clone(),
             troubles: troubles.clone(),
+            peers: peers.clone(),
             overrides: overrides.clone(),
             maintenance: Mutex::default(),
             messages,
             leave: Box::new(leave),
             pending_replies: Mutex::new(Some(pending_replies)),
-            keeps_state: settings.state.is_some(),
+            keeps_state: settings.state_file().is_some(),
             store: settings.store,
             locks: NodeLocks::open(settings, troubles)?,
             tokens: Tokens::default(),
@@ -342,7 +348,7 @@ fn listen_by_name(name: &Name, token: Option<&str>) -> Result<(system::LocalList
         let names: Vec<_> = folders.iter().map(|folder| folder.display().to_string()).collect();
         return Err(format!("none of {} belongs to this user alone", names.join(", ")));
     };
-    let stem = rpc::stem(name);
+    let stem = rpc::stem(name.as_str());
     let mut file = rpc::file(folder, &stem);
     for number in 2..=SAME_NAME_MAX {
         match system::listen_locally(&file, token) {

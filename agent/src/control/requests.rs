@@ -12,6 +12,7 @@ use swim_core::internal::NodeInternals as _;
 use swim_core::{Ban, BanOutcome, Member, Suite};
 
 use super::client::{OpenQuery, stamp};
+use super::contact::{Subject, require};
 use super::members::{self, Filter};
 use super::view::VIEW;
 use super::{Agent, changes, join};
@@ -55,6 +56,7 @@ impl Agent {
             }
             Request::Event(event) => {
                 reject_internal("Events", &event.name)?;
+                require(&self.handle, &self.peers, Subject::Members).await?;
                 self.messages.send(&event.name, &event.payload, event.coalesce).await.map(|()| Reply::Done)
             }
             Request::Tags(tags) => {
@@ -64,7 +66,7 @@ impl Agent {
             }
             Request::Join(join) => {
                 let replay = join.replay;
-                let joined = join::join(&self.handle, join.existing).await;
+                let joined = join::join(&self.handle, &join.existing, &self.settings.name_servers()).await;
                 if replay && joined.is_ok() {
                     tasks::spawn(self.messages.clone().replay()).detach();
                 }
@@ -86,6 +88,7 @@ impl Agent {
                     .map(|()| Reply::Done)
             }
             Request::InstallKey(_) | Request::UseKey(_) | Request::RemoveKey(_) | Request::ListKeys => {
+                require(&self.handle, &self.peers, Subject::Values).await?;
                 self.handle_key_request(&request).await.map(Reply::Keys)
             }
             Request::Stats => Ok(Reply::Stats(self.stats())),

@@ -114,7 +114,7 @@ impl NodeLocks {
             return Ok(None);
         }
         let mut config = LockConfig::new(&settings.lock_voters).lease(settings.lock_lease);
-        if let Some(state) = &settings.state {
+        if let Some(state) = &settings.state_file() {
             config = config.file(with_suffix(state, FILE_SUFFIX));
         }
         let handle = troubles.handle().clone();

@@ -133,8 +133,12 @@ pub(crate) fn discover(
         }
         tracing::info!(addrs = ?seeds.addrs, "joining");
         let has_lookups = !seeds.names.is_empty() && handle.local_addr().as_ip().is_some();
+        // The node recognises itself only by its advertised address, and not by an alias such as Debian's 127.0.1.1.
+        let own = handle.with_node(|node| node.local().addr());
+        let addrs: Vec<_> =
+            seeds.addrs.iter().map(|addr| if is_own(handle, addr) { &own } else { addr }).cloned().collect();
         handle.with(|talk, now| {
-            talk.join(now, &seeds.addrs);
+            talk.join(now, &addrs);
             // That call has ended the wait for lookups, so the node must not run in between.
             if has_lookups {
                 talk.describe_seeds(now, SeedList::Pending);

@@ -74,6 +74,9 @@ fn error_response([id, rest, flags, ..]: &[u8; HEADER], code: RCODE) -> Vec<u8> 
     header
 }
 
+/// Flag of an OPT record that a response must copy (RFC 3225, section 3).
+const DNSSEC_OK: u16 = 0x8000;
+
 /// OPT record of version 0 with the extended code BADVERS (RFC 6891, section 6.1.3).
 const BAD_VERSION: [u8; 11] = [0, 0, 41, 0x04, 0xd0, 1, 0, 0, 0, 0, 0];
 
@@ -124,11 +127,11 @@ fn build_response(
     if query.has_flags(PacketFlag::RECURSION_DESIRED) {
         reply.set_flags(PacketFlag::RECURSION_DESIRED);
     }
-    *reply.opt_mut() = query.opt().map(|_| OPT {
+    *reply.opt_mut() = query.opt().map(|opt| OPT {
         opt_codes: Vec::new(),
         udp_packet_size: DATAGRAM_MAX,
         version: 0,
-        flags: 0,
+        flags: opt.flags & DNSSEC_OK,
     });
     reply.questions.clone_from(&query.questions);
     let size_max = match transport {

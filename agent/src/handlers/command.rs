@@ -15,7 +15,16 @@ use crate::text::printable;
 use crate::trouble::{TROUBLE, Trouble};
 
 /// Variables that are not passed to commands: secrets, and the connection to systemd.
-const PRIVATE: [&str; 4] = ["SWIM_SECRET", "SWIM_SECRET_FILE", "NOTIFY_SOCKET", "WATCHDOG_USEC"];
+const PRIVATE: [&str; 8] = [
+    "SWIM_SECRET",
+    "SWIM_SECRET_FILE",
+    "SWIM_DEFAULT_SECRET",
+    "SWIM_DEFAULT_SECRET_FILE",
+    "SWIM_RPC_AUTH",
+    "SERF_RPC_AUTH",
+    "NOTIFY_SOCKET",
+    "WATCHDOG_USEC",
+];
 
 /// Environment and standard input of a command.
 #[derive(Default)]
@@ -33,11 +42,13 @@ pub(crate) struct CommandInput {
 
 impl CommandInput {
     pub(crate) fn of(event: &SerfEvent, handle: &Handle) -> Self {
+        let of_members = |change: Change, members: &[Entry]| {
+            let line = |member| handle.with_node(|node| member_line(change, member, node));
+            (change.as_str(), vec![], members.iter().map(line).collect::<String>().into_bytes())
+        };
         let (event, more, stdin) = match event {
-            SerfEvent::Members { change, members } => {
-                let line = |member| handle.with_node(|node| member_line(*change, member, node));
-                (change.as_str(), vec![], members.iter().map(line).collect::<String>().into_bytes())
-            }
+            SerfEvent::Members { change, members } => of_members(*change, members),
+            SerfEvent::UpdateInJoin(members) => of_members(Change::Update, members),
             SerfEvent::User(event) => {
                 let variables =
                     [("SERF_USER_EVENT", event.name.clone()), ("SERF_USER_LTIME", event.time.to_string())];

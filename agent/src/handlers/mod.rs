@@ -12,8 +12,9 @@ mod command;
 mod process;
 
 use std::cell::Cell;
+use std::convert::Infallible;
 use std::io::{self, Read as _};
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, mpsc};
 use std::thread;
 use std::time::Duration;
@@ -32,7 +33,7 @@ use crate::reports::messages::Query;
 use crate::serf_events::{Audience, SerfEvent};
 use crate::sync::{Hub, Mutex, Queue, Received};
 use crate::tasks::spawn_thread;
-use crate::text::{printable, readable};
+use crate::text::{abbreviate, count, printable, readable};
 use crate::trouble::{TROUBLE, TroubleKind, Troubles};
 
 pub(crate) use crate::handlers::backlog::merge_updates;
@@ -44,6 +45,8 @@ pub(crate) use crate::handlers::command::{CommandOutcome, CommandResult};
 const QUEUE_MAX: usize = 4_096;
 /// Run time after which a command is reported as a trouble, because other events wait for it.
 const SLOW_AFTER: Duration = Duration::from_secs(60);
+/// Time for the running command and the queued events once the node has left. The packaged services wait longer.
+pub(crate) const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum size of a response to a query.
 const RESPONSE_MAX: usize = 16 << 20;
 /// Maximum size of other output. Only the last line is needed, for the log.
@@ -101,6 +104,12 @@ struct HandlerState {
     queues: Mutex<Vec<Arc<Queue<SerfEvent>>>>,
     counts: [AtomicU64; Count::ALL.len()],
     slow: Mutex<SlowCommands>,
+    /// One for each thread. It closes when the thread has handled its last event.
+    threads: Mutex<Vec<mpsc::Receiver<Infallible>>>,
+    /// Set when the time for the last events is over.
+    is_cancelled: AtomicBool,
+    /// Number of commands that were killed or skipped for that reason.
+    cancelled: AtomicU64,
 }
 
 /// The events that have started the commands which have been running for too long. Each queue can have one.
@@ -165,6 +174,9 @@ impl Handlers {
             queues,
             counts,
             slow,
+            threads: Mutex::default(),
+            is_cancelled: AtomicBool::new(false),
+            cancelled: AtomicU64::new(0),
         }));
         handlers.set(rules, timeout)?;
         process::reap_orphans();
@@ -196,9 +208,38 @@ impl Handlers {
             let (handlers, events) =
                 (self.clone(), self.0.events.subscribe(QUEUE_MAX, Some(Loss::Handler), is_wanted));
             self.0.queues.lock().push(Arc::clone(&events));
-            spawn_thread("swim-handler", move || handlers.handle_events(&events))?;
+            let (is_running, ended) = mpsc::channel();
+            self.0.threads.lock().push(ended);
+            spawn_thread("swim-handler", move || {
+                let _is_running = is_running;
+                handlers.handle_events(&events);
+            })?;
         }
         Ok(())
+    }
+
+    /// Waits for the commands of all remaining events, once the feed has ended. After the timeout, kills or skips them,
+    /// logs each, and fails.
+    pub(crate) fn drain(&self, timeout: Duration) -> Result<(), Problem> {
+        let threads = std::mem::take(&mut *self.0.threads.lock());
+        let wait = |timeout: Duration| {
+            let deadline = self.0.clock.now() + timeout;
+            for ended in &threads {
+                let _closed_or_late = ended.recv_timeout(deadline.saturating_sub(self.0.clock.now()));
+            }
+        };
+        wait(timeout);
+        self.0.is_cancelled.store(true, Ordering::Relaxed);
+        // Also bounded, because a process that waits for a disk may not die.
+        wait(DRAIN_TIMEOUT);
+        match self.0.cancelled.load(Ordering::Relaxed) {
+            0 => Ok(()),
+            cancelled => Err(Problem::failed(format!(
+                "{} did not finish within {} after the node had left",
+                count(usize::try_from(cancelled).unwrap_or(usize::MAX), "handler"),
+                readable(timeout)
+            ))),
+        }
     }
 
     /// Returns the number of events for each outcome.
@@ -234,6 +275,19 @@ impl Handlers {
     fn run(&self, command: &str, timeout: Option<Duration>, event: &SerfEvent) {
         let output_max = if matches!(event, SerfEvent::Query(_)) { RESPONSE_MAX } else { OUTPUT_MAX };
         let (input, started) = (CommandInput::of(event, &self.0.handle), self.0.clock.now());
+        let is_cancelled = || self.0.is_cancelled.load(Ordering::Relaxed);
+        let log_cancelled = |outcome: &str| {
+            self.0.cancelled.fetch_add(1, Ordering::Relaxed);
+            log(
+                LogLevel::Warn,
+                command,
+                &format!("{}: {outcome}, because the node exits", subject(event, &input)),
+                "",
+            );
+        };
+        if is_cancelled() {
+            return log_cancelled("skipped");
+        }
         let report = |is_slow: bool| {
             let mut slow = self.0.slow.lock();
             self.0.troubles.report(TroubleKind::Handler, "", slow.set(input.event, is_slow));
@@ -243,12 +297,15 @@ impl Handlers {
             if self.0.clock.now() - started > SLOW_AFTER && !is_reported.replace(true) {
                 report(true);
             }
-            false
+            is_cancelled()
         };
         let timeout = timeout.unwrap_or(Duration::MAX);
         let result = process::run(command, &input, timeout, output_max, self.0.clock, report_if_slow);
         if is_reported.get() {
             report(false);
+        }
+        if is_cancelled() && matches!(result, Ok(CommandResult { outcome: CommandOutcome::TimedOut, .. })) {
+            return log_cancelled("killed");
         }
         let took = readable(self.0.clock.now() - started);
         let failure = self.log_result(command, input.event, &took, &result);
@@ -290,6 +347,20 @@ impl Handlers {
     }
 }
 
+/// Returns the kind of an event with its name or its members, so that an operator can repeat it.
+fn subject(event: &SerfEvent, input: &CommandInput) -> String {
+    let names = match event {
+        SerfEvent::Members { members, .. } | SerfEvent::UpdateInJoin(members) => {
+            abbreviate(members.iter().map(|member| member.peer.name.as_str()))
+        }
+        SerfEvent::User(event) => event.name.clone(),
+        SerfEvent::Query(query) => query.name.clone(),
+        SerfEvent::Channel(change) => change.channel.to_string(),
+        SerfEvent::Trouble { trouble, .. } => trouble.member.clone(),
+    };
+    format!("{} {}", input.event, printable(&names))
+}
+
 /// Sends the output of a command as the response to a query. Without output, another command can respond.
 fn respond(command: &str, query: &Query, result: &io::Result<CommandResult>, failure: Option<String>) {
     let why = match (result, failure) {
@@ -324,6 +395,12 @@ impl Rule {
     pub(crate) fn matches(&self, event: &SerfEvent) -> bool {
         let (kind, name) = match event {
             SerfEvent::Members { change, .. } => (change.as_str(), None),
+            SerfEvent::UpdateInJoin(_) => {
+                let has = |change: Change| {
+                    self.events.iter().any(|wanted| wanted == change.as_str() || wanted == "*")
+                };
+                return has(Change::Update) && !has(Change::Join);
+            }
             SerfEvent::User(event) => ("user", Some(&*event.name)),
             SerfEvent::Query(query) => ("query", Some(&*query.name)),
             SerfEvent::Channel(state) => (STATE_CHANGE, Some(&*state.channel)),
@@ -381,6 +458,14 @@ mod tests {
                 && matches(r"user:a\=b=x", "a=b")
                 && matches(r"user:a\b=x", r"a\b")
         );
+    }
+
+    #[test]
+    fn only_a_rule_without_joins_gets_an_update_that_a_join_contains() {
+        let matches =
+            |rule: &str| rule.parse::<Rule>().expect(rule).matches(&SerfEvent::UpdateInJoin(Vec::new()));
+        assert!(matches("member-update=x") && matches("member-failed,member-update=x"));
+        assert!(!["*=x", "member-join,member-update=x", "member-join=x"].into_iter().any(matches));
     }
 
     #[test]

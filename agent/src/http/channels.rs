@@ -3,22 +3,27 @@
 use serde_json::{Value, json};
 use swim_core::{Channel, Node};
 
+use crate::control::contact::Subject;
 use crate::http::Site;
 use crate::http::request::{Request, Response, StatusCode};
 use crate::json;
 
 pub(super) fn list(site: &Site, request: &Request) -> Response {
-    let mut prefix = String::new();
+    let (mut prefix, mut allows_stale) = (String::new(), false);
     for (key, value) in request.pairs() {
         match &*key {
             "prefix" => prefix = value.into(),
+            "stale" if value == "true" => allows_stale = true,
             _ => {
                 return Response::text(
                     StatusCode::BadRequest,
-                    "unknown parameter; /channels supports prefix",
+                    "unknown parameter; /channels supports prefix and stale=true",
                 );
             }
         }
+    }
+    if !allows_stale && let Err(refusal) = site.check(Subject::Values) {
+        return refusal;
     }
     let now = site.handle.now();
     // Copied first, so that the node is not locked while they are formatted.

@@ -26,6 +26,7 @@ use crate::adapter::{Handle, is_stalled, own_name};
 use crate::clock::Clock;
 use crate::config::Settings;
 use crate::control::NodeLocks;
+use crate::control::contact::{self, Subject};
 use crate::control::members::{self, Filter};
 use crate::discovery::ExpectedPeers;
 use crate::handlers::Handlers;
@@ -146,11 +147,13 @@ impl Site {
                 let (version, after) = (request.number("version"), request.number("after"));
                 Response::json(json::text(&state::state(self, version, after.unwrap_or_default())))
             }
-            "/members" => list_members(self, request),
             // An empty list would make a proxy drop all instances. After an error, it keeps those that it has.
-            "/services" | "/services/traefik" if self.is_joining() => {
-                Response::text(StatusCode::Unavailable, "joining: the node does not know the services yet")
+            "/members" | "/services" | "/services/traefik"
+                if let Err(refusal) = self.check(Subject::Members) =>
+            {
+                refusal
             }
+            "/members" => list_members(self, request),
             "/services" => services::for_prometheus(self, request),
             "/services/traefik" => services::for_traefik(self, request),
             "/channels" => channels::list(self, request),
@@ -172,8 +175,10 @@ impl Site {
         }
     }
 
-    fn is_joining(&self) -> bool {
-        self.handle.with_node(|node| crate::instances::are_unknown(node, &self.awaited.peers))
+    /// Fails with the response of a node that cannot answer for its cluster.
+    fn check(&self, subject: Subject) -> Result<(), Response> {
+        let checked = contact::check(&self.handle, &self.awaited.peers, subject);
+        checked.map_err(|why| Response::text(StatusCode::Unavailable, &printable(&why)))
     }
 
     /// The node is ready once it has joined its cluster, or if there is no other member to join. A rollout then stops the next
@@ -317,7 +322,9 @@ impl MembersQuery {
                 "tag" => {
                     let (tag, value) =
                         value.split_once('=').ok_or("expected tag=KEY=VALUE, such as tag=role=web")?;
-                    filter.tags.insert(tag.into(), value.into());
+                    if filter.tags.insert(tag.into(), value.into()).is_some_and(|earlier| earlier != value) {
+                        return Err("a key occurs twice in tag; for several values, write tag=KEY=a|b".into());
+                    }
                 }
                 "version" => version = Some(value.into()),
                 "wait" => {

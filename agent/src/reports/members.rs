@@ -49,8 +49,14 @@ impl MemberReports {
         }
         let mut reports = vec![Membership { fact, member: member.clone() }];
         // An operator may have removed the member before it was declared dead.
-        if let Fact::Failed { member: failed, .. } = &event.fact {
-            reports.extend(departures.on_failed(failed).map(|fact| Membership { fact, member }));
+        let now = handle.now();
+        match &event.fact {
+            Fact::Suspected { member, .. } => departures.on_suspected(&member.name, now),
+            Fact::Failed { member: failed, .. } => {
+                let removal = handle.with_node(|node| departures.on_failed(node, failed, now));
+                reports.extend(removal.map(|fact| Membership { fact, member }));
+            }
+            _ => {}
         }
         reports
     }

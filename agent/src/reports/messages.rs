@@ -7,6 +7,7 @@
 //! flags (u8) · Lamport time (u64) · length of the name (u8) · name · payload
 //! ```
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -99,8 +100,10 @@ pub(crate) struct Messages {
 pub(crate) struct Answers {
     handle: Handle,
     call: CallId,
-    /// Members without a reply at the timeout, until they are reported. `None` before the end of the call.
-    unanswered: Mutex<Option<Vec<MemberId>>>,
+    /// Members without a reply at the end of the call, until they are reported, and the reason. `None` before that end.
+    unanswered: Mutex<Option<(Vec<MemberId>, String)>>,
+    /// Members that were asked, and have not replied.
+    awaited: Mutex<BTreeSet<MemberId>>,
     /// Set for a query between agents, whose sender takes any reply for a sign of life.
     is_internal: bool,
 }
@@ -158,6 +161,8 @@ impl Messages {
         let body = self.body(name, payload, 0)?;
         let topic = TopicId::new(&format!("{QUERIES}{name}"), Raw::NAME);
         let ask = CallOptions::new().timeout(timeout).acks();
+        let awaited =
+            self.handle.with_node(|node| node.members().filter(&is_asked).map(|it| it.name().id()).collect());
         // Owned, so that a query before the join waits for it.
         let to = OwnedDest::Where(Arc::new(is_asked));
         let call = self.handle.with(|talk, now| talk.ask(now, to.dest(), topic, body.into(), ask));
@@ -166,6 +171,7 @@ impl Messages {
             handle: self.handle.clone(),
             call,
             unanswered: Mutex::default(),
+            awaited: Mutex::new(awaited),
             is_internal: name.starts_with(INTERNAL),
         })
     }
@@ -322,13 +328,20 @@ impl Answers {
     async fn next_by_id(&self) -> Option<(MemberId, QueryReply)> {
         let next = |talk: &mut Talk, now| talk.next_reply(now, self.call);
         loop {
-            if let Some(unanswered) = &mut *self.unanswered.lock() {
-                return Some((
-                    unanswered.pop()?,
-                    QueryReply::Unknown("timed out; try a longer --timeout".into()),
-                ));
+            if let Some((unanswered, why)) = &mut *self.unanswered.lock() {
+                return Some((unanswered.pop()?, QueryReply::Unknown(why.clone())));
             }
-            match self.handle.read(self.call.number(), next).await? {
+            let give_up = |why: String| {
+                *self.unanswered.lock() = Some((self.awaited.lock().iter().copied().collect(), why));
+            };
+            let Some(event) = self.handle.read(self.call.number(), next).await else {
+                give_up("this node has left".into());
+                continue;
+            };
+            if let CallEvent::Answer { from, .. } | CallEvent::Error(Some(from), _) = &event {
+                self.awaited.lock().remove(from);
+            }
+            match event {
                 CallEvent::Ack(from) => return Some((from, QueryReply::Received)),
                 CallEvent::Answer { from, body, .. } => {
                     return Some((from, QueryReply::Answer(body.to_vec())));
@@ -341,8 +354,10 @@ impl Answers {
                     CallErrorKind::NoHandler => {}
                     _ => return Some((from, QueryReply::Unknown(fault.to_string()))),
                 },
-                CallEvent::Done { unanswered, .. } => *self.unanswered.lock() = Some(unanswered),
-                CallEvent::Error(None, _) => return None,
+                CallEvent::Done { unanswered, .. } => {
+                    *self.unanswered.lock() = Some((unanswered, "timed out; try a longer --timeout".into()));
+                }
+                CallEvent::Error(None, fault) => give_up(fault.to_string()),
                 _ => {}
             }
         }

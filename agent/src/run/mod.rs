@@ -26,19 +26,20 @@ use swim_trace::Recording;
 
 use crate::adapter::{self, Handle};
 use crate::clock::Clock;
-use crate::config::{Options, Settings, Source, warn_of_typos};
+use crate::config::{Options, Settings, Source};
 use crate::control::Control;
-use crate::credentials::read_bans;
+use crate::credentials::{check_bans, read_bans};
 use crate::discovery::{CommandRuns, ExpectedPeers, discover, seeds};
 use crate::dns::{self, MemberIndex};
 use crate::endpoint::Endpoint;
-use crate::handlers::Handlers;
+use crate::handlers::{self, Handlers};
 use crate::http::{self, Awaited, Site};
 use crate::log;
 use crate::losses::warn_of_losses;
 use crate::overrides::Overrides;
 use crate::ports::Port;
 use crate::problem::{self, Problem, QueuedMessages};
+use crate::provenance::Provenance;
 use crate::reports::Feed;
 use crate::reports::output::{Output, on_output_closed};
 use crate::run::hidden::HiddenLines;
@@ -86,12 +87,10 @@ pub(crate) fn run_with<B>(
     tasks::start()?;
     let source = Source::new(&args.options, args.config.as_ref());
     let mut settings = source.load_node()?;
-    warn_of_typos();
-    let bans = read_bans(&settings.bans)?;
     let output = Output::new(args.json, clock)?;
     on_output_closed(signals.leave_trigger())?;
     let mut has_refused_reload = false;
-    let PreparedNode { node, sockets, http, dns, state, overrides, recording } = loop {
+    let PreparedNode { node, sockets, http, dns, state, overrides, recording, provenance } = loop {
         match PreparedNode::new(&settings, &output, &signals) {
             Ok(prepared) => break prepared,
             Err(StartError::Problem(problem)) => return Err(problem),
@@ -101,16 +100,18 @@ pub(crate) fn run_with<B>(
         }
     };
 
+    let bans = read_bans(&settings.bans)?;
+    check_bans(node.node().keyring(), &bans)?;
     let restored = node.node().channels("").map(|channel| channel.name.into()).collect();
     // Dropped after `running`, whose end may warn.
     let _messages = QueuedMessages::start().map_err(|error| thread_error(&error))?;
     let (handle, events) = spawn(&settings, node, sockets)?;
+    let mark = settings.state_file().as_deref().map(LastMemberMark::open);
+    let expected_peers = ExpectedPeers::new(&settings, mark.as_ref().is_some_and(|mark| mark.is_set));
     let parts = Parts::new(settings, output, handle, &overrides, clock);
     let Parts { settings, output, handle, services, feed, serf_events, troubles, .. } = &parts;
     troubles.report(TroubleKind::Reload, "", has_refused_reload.then(String::new));
     let mut running = parts.start_reports(&signals, recording)?;
-    let mark = settings.state.as_deref().map(LastMemberMark::open);
-    let was_last_member = mark.as_ref().is_some_and(|mark| mark.is_set);
     let control = running.control.insert(Control::start(
         settings,
         feed,
@@ -118,6 +119,7 @@ pub(crate) fn run_with<B>(
         &overrides,
         serf_events,
         troubles,
+        &expected_peers,
         signals.leave_trigger(),
     )?);
     signals.before_exit({
@@ -134,7 +136,7 @@ pub(crate) fn run_with<B>(
     // The parts below print lines, too. Those wait until `session` has printed the first one.
     let first_line = output.hold();
     let handlers = parts.start_handlers(&overrides, restored)?;
-    let expected_peers = ExpectedPeers::new(settings, was_last_member);
+    running.handlers = Some(handlers.clone());
     parts.serve(dns, http, &handlers, Awaited { peers: expected_peers.clone(), locks: control.locks() });
     services.set(&settings.services, settings.check_interval)?;
     apply_bans(handle, &bans);
@@ -142,9 +144,13 @@ pub(crate) fn run_with<B>(
     let watched = handle.clone();
     tasks::spawn(system::notify_watchdog(move || !adapter::is_stalled(&watched))).detach();
     discover(settings, output, &expected_peers, troubles, &parts.seed_commands)?;
-    parts.reloader(source, overrides, expected_peers, handlers, control).start(signals.reloads)?;
+    parts
+        .reloader(source, overrides, expected_peers, handlers, control, provenance)
+        .start(signals.reloads)?;
     tasks::spawn(status::warn_of_missing_members(handle.clone(), settings.keep_silent_instances)).detach();
-    session.run(events, first_line)
+    let ended = session.run(events, first_line);
+    let drained = running.shutdown();
+    ended.and(drained)
 }
 
 /// Starts the node, and lets it follow the address of its host.
@@ -225,7 +231,15 @@ impl Parts {
         log::copy_to_feed(&self.feed);
         tasks::spawn(warn_of_losses()).detach();
         let feed = self.feed.clone();
-        Ok(Running { feed, output_finished, bridge: None, leave: None, control: None, state_writer: None })
+        Ok(Running {
+            feed,
+            output_finished,
+            bridge: None,
+            leave: None,
+            handlers: None,
+            control: None,
+            state_writer: None,
+        })
     }
 
     fn keep_state(&self, state: StateFile, mut mark: LastMemberMark) -> Result<JoinHandle<()>, Problem> {
@@ -296,6 +310,7 @@ impl Parts {
         expected_peers: ExpectedPeers,
         handlers: Handlers,
         control: &Control,
+        provenance: Provenance,
     ) -> Reloader {
         Reloader {
             source,
@@ -311,6 +326,7 @@ impl Parts {
             started: self.settings.clone(),
             current: self.settings.clone(),
             shown: control.settings(),
+            provenance,
         }
     }
 }
@@ -321,12 +337,14 @@ struct Running<B> {
     output_finished: Sender<()>,
     bridge: Option<B>,
     leave: Option<Box<dyn Fn()>>,
+    handlers: Option<Handlers>,
     control: Option<Control>,
     state_writer: Option<JoinHandle<()>>,
 }
 
 impl<B> Running<B> {
-    fn shutdown(&mut self) {
+    /// Fails if events were left without their handlers.
+    fn shutdown(&mut self) -> Result<(), Problem> {
         // Clients that requested the leave wait for the end of the feed.
         self.feed.end();
         // After a signal, the process exits a few seconds later if this is not sent.
@@ -337,18 +355,22 @@ impl<B> Running<B> {
         if let Some(leave) = self.leave.take() {
             leave();
         }
+        // Before the socket closes, because handlers run commands such as `swim members`.
+        let drained = self.handlers.take().map_or(Ok(()), |handlers| handlers.drain(handlers::DRAIN_TIMEOUT));
         if let Some(control) = self.control.take() {
             control.shutdown();
         }
         // It may still be printing a warning about the last write.
         drop(self.state_writer.take().map(JoinHandle::join));
+        drained
     }
 }
 
 /// Covers the errors during startup, too.
 impl<B> Drop for Running<B> {
     fn drop(&mut self) {
-        self.shutdown();
+        // The error of the startup is the one to report.
+        let _ = self.shutdown();
     }
 }
 

@@ -12,12 +12,14 @@ use crate::config::{
     identify, keyring, mode,
 };
 use crate::control::CommandPort;
-use crate::credentials::read_bans;
+use crate::credentials::{check_bans, fingerprints, read_bans};
 use crate::discovery::{CommandRuns, ExpectedPeers, discover};
+use crate::files::follow_links;
 use crate::handlers::Handlers;
 use crate::json;
 use crate::overrides::Overrides;
 use crate::problem::{Problem, warn};
+use crate::provenance::Provenance;
 use crate::reports::output::Output;
 use crate::rpc;
 use crate::run::start::{apply_bans, name_and_bind, validate};
@@ -67,6 +69,7 @@ pub(crate) struct Reloader {
     /// Settings of the last successful reload.
     pub(crate) current: Settings,
     pub(crate) shown: Shown,
+    pub(crate) provenance: Provenance,
 }
 
 /// Descriptions of the applied changes, and keys of the settings that change with the next restart.
@@ -121,8 +124,15 @@ impl Reloader {
         check(&self.started, &settings)?;
         let mut changed =
             describe_changes(&self.current, &settings, |setting| setting.change == Change::Reload);
-        let tokens = settings.rpc_auth_file.as_deref().map(rpc::read_tokens).transpose()?;
-        let Applied { keys_changed, is_same_identity } = apply(&self.handle, &self.overrides, &settings)?;
+        let tokens = settings.token_file().map(rpc::read_tokens).transpose()?;
+        let keyring = keyring(&settings, self.handle.now())?;
+        let provenance = self.provenance_of(&settings, &keyring)?;
+        let Applied { keys_changed, is_same_identity } =
+            apply(&self.handle, &self.overrides, &settings, keyring)?;
+        if let Some(state) = self.started.state_file() {
+            provenance.save(&follow_links(&state));
+        }
+        self.provenance = provenance;
         if keys_changed && !changed.iter().any(|key| key.starts_with("key_file") || key.starts_with("secret"))
         {
             changed.push("the keys in their files".into());
@@ -152,6 +162,22 @@ impl Reloader {
         self.current = settings;
         self.shown.change(&self.started, &self.current);
         Ok(ReloadOutcome { changed, needs_restart })
+    }
+
+    /// Rejects the keys and seeds of another cluster, to which the node would carry the state channels of this one.
+    fn provenance_of(&self, settings: &Settings, keyring: &Keyring) -> Result<Provenance, Problem> {
+        let (name, addr, ring) = self.handle.with_node(|node| {
+            (node.local().name().clone(), node.local().addr(), fingerprints(node.keyring()))
+        });
+        let settings = Settings { cluster: self.started.cluster.clone(), ..settings.clone() };
+        let provenance = settings.provenance(&name, keyring, &addr);
+        let has_channels = self.handle.with_node(|node| node.channels("").next().is_some());
+        if has_channels && provenance.is_of_other_cluster(&self.provenance, &ring) {
+            return Err(Problem::usage(
+                "these keys and seeds are those of another cluster; restart the node to move it",
+            ));
+        }
+        Ok(provenance)
     }
 
     fn needs_restart(&self, settings: &Settings) -> Vec<&'static str> {
@@ -190,9 +216,12 @@ pub(crate) fn apply(
     handle: &impl NodeAccess,
     overrides: &Overrides,
     settings: &Settings,
+    keyring: Keyring,
 ) -> Result<Applied, Problem> {
-    let (keyring, is_same_identity) = reloaded_keyring(handle, settings)?;
+    let (keyring, is_same_identity) = with_own_identity(handle, settings, keyring)?;
     let bans = read_bans(&settings.bans)?;
+    // The node has the earlier bans, which count towards the limit. It is not locked while their signatures are checked.
+    check_bans(&handle.with_node(|node| node.keyring().clone()), &bans)?;
     warn_of_exclusion(handle, &keyring);
     // Nothing has changed if this fails. `reconfigure` cannot fail, because loading the settings has validated the parameters.
     overrides.tags.reload(handle, settings.tags()).map_err(Problem::usage)?;
@@ -204,8 +233,11 @@ pub(crate) fn apply(
 }
 
 /// Returns the keyring of the settings, and whether they have the identity of the node. That cannot change while it runs.
-fn reloaded_keyring(handle: &impl NodeAccess, settings: &Settings) -> Result<(Keyring, bool), Problem> {
-    let mut keyring = keyring(settings, handle.now())?;
+fn with_own_identity(
+    handle: &impl NodeAccess,
+    settings: &Settings,
+    mut keyring: Keyring,
+) -> Result<(Keyring, bool), Problem> {
     let mut identified = keyring.clone();
     identify(settings, &mut identified)?;
     // A new `identity` is reported like any setting that needs a restart.

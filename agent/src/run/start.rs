@@ -4,6 +4,7 @@
 use std::error::Error;
 use std::io;
 use std::net::{Ipv6Addr, SocketAddr};
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use adapter_std::epoch_now;
@@ -12,30 +13,28 @@ use adapter_std::machine::Sockets;
 use dns_lookup::get_hostname;
 use serde_json::json;
 use smol::net::TcpListener;
-use swim_core::{
-    Addr, Ban, BanOutcome, ClusterId, Fact, Instant, Keyring, Local, Name, Node, Record, Snapshot,
-};
+use swim_core::{Addr, Ban, ClusterId, Fact, Instant, Keyring, Local, Name, Node, Record, Snapshot};
 use swim_driver::internal::{
     LookupError, Lookups, StateFile, SystemRoutes, address_from_state, can_reach, guess_address,
     host_addresses, ipv4_fallback, list_addresses, may_become_interface, select_address,
 };
-use swim_talk::{Talk, TalkConfigError};
+use swim_talk::Talk;
 use swim_trace::{InitialState, RecordError, Recording, record};
 
 use crate::adapter::NodeAccess;
 use crate::clock::{self, Skew, show_date, skew};
-use crate::config::{Settings, check, identify, keyring, missing, unreachable};
+use crate::config::{Settings, StatePath, check, identify, keyring, missing, unreachable};
 use crate::credentials::random;
 use crate::discovery::{Backoff, LookupFailure, Target, print_lookup_failures, seeds};
 use crate::dns;
 use crate::endpoint::{Endpoint, Host, is_unix, listen, selector_of};
-use crate::files::{make_folder, record_error};
+use crate::files::{follow_links, make_folder, record_error};
 use crate::json::{self, seconds};
-use crate::overrides::Overrides;
+use crate::overrides::{Overrides, changed_ring};
 use crate::ports::Port;
 use crate::problem::{Problem, warn};
+use crate::provenance::{Foreign, Provenance};
 use crate::registers;
-use crate::reports::messages::DISABLED;
 use crate::reports::output::Output;
 use crate::signals::Signals;
 use crate::system;
@@ -63,6 +62,7 @@ pub(crate) struct PreparedNode {
     pub(crate) state: Option<StateFile>,
     pub(crate) overrides: Overrides,
     pub(crate) recording: Recording,
+    pub(crate) provenance: Provenance,
 }
 
 impl PreparedNode {
@@ -76,12 +76,12 @@ impl PreparedNode {
         let local = Local { cluster, name, addr, epoch: epoch_now() };
         let (config, now) = (settings.protocol.clone(), Instant::ZERO);
         let initial = InitialState { config, local, keyring, seed: *random()?, now, snapshot: None };
-        let RestoredNode { node, state, overrides, recording } =
+        let RestoredNode { node, state, overrides, recording, provenance } =
             RestoredNode::open(settings, initial, sockets.local_addr(), output)?;
         let http = settings.http.clone().map(|host| Port::open("http", host, listen));
         let dns = settings.serve_dns.clone().map(|host| Port::open("serve_dns", host, dns::listen));
         let (http, dns) = (http.transpose()?, dns.transpose()?);
-        Ok(Self { node, sockets, http, dns, state, overrides, recording })
+        Ok(Self { node, sockets, http, dns, state, overrides, recording, provenance })
     }
 }
 
@@ -91,6 +91,7 @@ pub(crate) struct RestoredNode {
     pub(crate) state: Option<StateFile>,
     pub(crate) overrides: Overrides,
     recording: Recording,
+    provenance: Provenance,
 }
 
 impl RestoredNode {
@@ -101,14 +102,48 @@ impl RestoredNode {
         bound: &Addr,
         output: &Output,
     ) -> Result<Self, Problem> {
-        let mut state = settings.state.as_ref().map(|file| StateFile::new(file, warn)).transpose()?;
-        state.as_mut().map(|state| state.lock(&initial.local.name)).transpose()?;
-        let overrides = Overrides::open(settings.state.as_deref())?;
+        let Local { name, addr, .. } = &initial.local;
+        let provenance = settings.provenance(name, &initial.keyring, addr);
+        let (file, mut state) = lock_state(settings, name)?.unzip();
+        let foreign = match &file {
+            Some(file) => set_aside_if_foreign(file, &provenance)?,
+            None => None,
+        };
+        let overrides = Overrides::open(file.as_deref())?;
         initial.keyring = overrides.keys.apply(initial.keyring);
         let (node, recording) =
-            create_node(settings, initial, bound, state.as_mut(), &overrides.tags, output)?;
-        Ok(Self { node, state, overrides, recording })
+            create_node(settings, initial, bound, state.as_mut(), foreign, &overrides.tags, output)?;
+        // Only now has the foreign snapshot been replaced.
+        file.inspect(|file| provenance.save(file));
+        Ok(Self { node, state, overrides, recording, provenance })
     }
+}
+
+/// Returns the locked state file with its path, unless the node keeps no state.
+fn lock_state(settings: &Settings, name: &Name) -> Result<Option<(PathBuf, StateFile)>, Problem> {
+    const REMEDY: &str =
+        "Set state to another file, or to off if the node may forget its tags and state channels";
+    let Some(file) = settings.state_file() else {
+        return match settings.state {
+            StatePath::Off => Ok(None),
+            _ => Err(Problem::usage(format!("this user has no home directory for the state. {REMEDY}"))),
+        };
+    };
+    match StateFile::new(&file, warn).and_then(|mut state| state.lock(name).map(|()| state)) {
+        Ok(state) => Ok(Some((follow_links(&file), state))),
+        Err(error) if settings.state == StatePath::Default => {
+            Err(Problem::failed(format!("{error}. {REMEDY}")))
+        }
+        Err(error) => Err(error.into()),
+    }
+}
+
+fn set_aside_if_foreign(state: &Path, provenance: &Provenance) -> Result<Option<Foreign>, Problem> {
+    let Some(foreign) = provenance.judge(state, &changed_ring(state)?) else { return Ok(None) };
+    for file in foreign.set_aside(state)? {
+        warn(&format!("a file of another node was renamed to {}", file.display()));
+    }
+    Ok(Some(foreign))
 }
 
 /// Checks the settings, and returns those that every node needs.
@@ -131,6 +166,7 @@ fn create_node(
     mut initial: InitialState,
     bound: &Addr,
     state: Option<&mut StateFile>,
+    foreign: Option<Foreign>,
     tags: &OwnTags,
     output: &Output,
 ) -> Result<(Talk, Recording), Problem> {
@@ -139,6 +175,13 @@ fn create_node(
     let wanted = tags.start(settings.tags());
     if let Some(state) = state {
         let restored = state.restore(|saved| {
+            if foreign == Some(Foreign::Cluster) {
+                return Err(
+                    "it is from another cluster, because this node has other keys now, and other seeds or \
+                            another address"
+                        .into(),
+                );
+            }
             let mut local = initial.local.clone();
             // The members in the state stand in for seeds.
             if settings.advertise.is_none()
@@ -156,14 +199,12 @@ fn create_node(
         if let Some(Fact::Banned { .. }) = node.ended_by() {
             return Err(explain_ban(&node));
         }
-        if initial.snapshot.is_none() {
-            tags.warn_of_changes_without_state();
-        }
         // Before the recording starts: if this fails, the trace of a run that crashed must not be overwritten.
         state.write_initial(&node)?;
     }
-    if initial.snapshot.as_ref().is_some_and(|snapshot| !has_other_members(snapshot)) && !settings.has_seeds()
-    {
+    // Whoever names a state file may expect it to replace the seeds.
+    let relies_on_state = !settings.has_seeds() && settings.state != StatePath::Default;
+    if relies_on_state && initial.snapshot.as_ref().is_some_and(|snapshot| !has_other_members(snapshot)) {
         let reason = "the saved state contains no other member, and no peers are configured: this node waits until \
                       another node joins it; use --join HOST:PORT to join a cluster";
         let line = || Line::new(Label::warning("alone"), "", reason);
@@ -185,8 +226,10 @@ fn create_node(
     }
     // The registers of the user may leave no room for the one that messages need.
     if let Err(error) = registers::with_room(&mut talk, now, |talk| talk.enable_messages(now)) {
-        let error = TalkConfigError::Register(error);
-        warn(&format!("{}. This {DISABLED}", registers::describe(&error)));
+        let why = registers::describe(&error);
+        return Err(Problem::usage(format!(
+            "the tags leave no room for events and queries: {why}; remove one"
+        )));
     }
     Ok((talk, recording))
 }
@@ -203,15 +246,10 @@ fn has_other_members(snapshot: &[u8]) -> bool {
     })
 }
 
-/// Applies configured bans, which the node then gossips. Without a state file they would be lost at a restart.
+/// Applies configured bans, which have been [checked](crate::credentials::check_bans). The node then gossips them.
 pub(crate) fn apply_bans(handle: &impl NodeAccess, bans: &[Ban]) {
     for ban in bans {
-        if let BanOutcome::Untrusted = handle.with(|talk, now| talk.ban(now, ban)) {
-            let member = show(ban.name());
-            warn(&format!(
-                "the ban of {member} was ignored: this node has no identity that the same operator has signed"
-            ));
-        }
+        let _outcome = handle.with(|talk, now| talk.ban(now, ban));
     }
 }
 

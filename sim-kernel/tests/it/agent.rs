@@ -17,7 +17,8 @@ fn swim(sim: &Sim, host: &str, arguments: &str) -> Host {
 #[test]
 fn three_nodes_are_joined_and_listed() {
     sim_kernel::run(0..3, |sim| {
-        let options = "--plain --join alice:7946 --rpc 0.0.0.0:7373 --rpc-auth-file /etc/swim.token";
+        let options =
+            "--plain --state off --join alice:7946 --rpc 0.0.0.0:7373 --rpc-auth-file /etc/swim.token";
         let nodes =
             ["alice", "bob", "carol"].map(|name| swim(sim, name, &format!("run --name {name} {options}")));
         sleep(Duration::from_secs(10));

@@ -149,7 +149,8 @@ impl Node {
         let (stats, load) = (self.stats(), self.load());
         let mut members =
             [State::Alive, State::Suspect, State::Dead, State::Left].map(|state| (state, 0_u64));
-        for state in self.members().chain(self.departed()).map(|member| member.state()) {
+        for member in self.members().chain(self.departed()) {
+            let state = if member.is_dismissed() { State::Left } else { member.state() };
             members.iter_mut().filter(|(known, _)| *known == state).for_each(|(_, count)| *count += 1);
         }
         metrics.each(

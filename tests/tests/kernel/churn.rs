@@ -73,7 +73,7 @@ impl Hosts {
             // The first seed is gone, and the route to it leads into a tunnel if there is one.
             let arguments = format!(
                 "run --name n{host} --plain --json --preset lan --join 10.7.7.7,10.9.8.1 \
-                 --rpc 127.0.0.1:7373 --on query:ping=echo"
+                 --rpc 127.0.0.1:7373 --rpc-auth-file none --state off --on query:ping=echo"
             );
             let node = namespace.run(move || {
                 // The node ends with the thread of its host, even if this process is killed.

@@ -134,6 +134,7 @@ impl Hosts {
         let node = self.hosts[host - 1].run(move || {
             // The node ends with the thread of its host, even if this process is killed.
             let mut command = Command::new("setpriv");
+            command.env("SWIM_DEFAULT_STATE", "off").env("SWIM_DEFAULT_PRESET", "local");
             command.args(["--pdeathsig", "KILL", PROGRAM]).args(options).current_dir(folder);
             command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).spawn()
         });

@@ -48,7 +48,7 @@ fn a_node_without_a_seed_and_a_missing_node_cannot_know_whether_a_channel_exists
     let mut alice =
         Swim::node("alice", &format!("--plain --join {}", seed.local_addr().expect("it is bound")));
     alice.addr();
-    let why = "cannot know whether the state channel mode exists: alice: values may be missing: cannot join";
+    let why = "cannot know whether the state channel mode exists: alice: the node does not know its cluster: cannot join";
     assert!(alice.command("state get mode").refused(75).contains(why));
     let missing =
         Swim::run(["state", "get", "mode", "--rpc", &format!("unix:{}", Scratch::new().path("none"))]);
@@ -68,7 +68,7 @@ fn a_seed_cannot_know_a_channel_while_the_other_seeds_are_silent_unless_there_is
 }
 
 #[test]
-fn a_node_whose_peer_is_silent_warns_of_its_write_and_one_whose_peer_has_left_does_not() {
+fn a_node_whose_peer_is_silent_doubts_its_write_and_one_whose_peer_has_left_does_not() {
     for has_failed in [true, false] {
         let [mut alice, bob] = Swim::cluster([("alice", "--plain"), ("bob", "--plain")]);
         if has_failed {
@@ -80,7 +80,9 @@ fn a_node_whose_peer_is_silent_warns_of_its_write_and_one_whose_peer_has_left_do
         }
         alice.command("state get mode").refused(if has_failed { 75 } else { 1 });
         for command in ["state set mode drain", "state get mode", "state list"] {
-            let warnings = alice.command(command).success().stderr;
+            let ended = alice.command(command);
+            assert_eq!(ended.code(), Some(if has_failed && command != "state get mode" { 75 } else { 0 }));
+            let warnings = ended.stderr;
             assert_eq!(
                 warnings.contains("all other members have failed"),
                 has_failed,

@@ -44,7 +44,7 @@ fn an_address_without_a_port_has_the_usual_one() {
     assert_eq!(line(&all, "dns"), "dns = [\"127.0.0.53:53\"]  # SWIM_DNS");
 }
 
-/// S05: the file has precedence over the variable. Trailing line breaks are ignored, and an unreadable file is skipped.
+/// S05: the file has precedence over the variable. Trailing line breaks are ignored, and an unreadable file is refused.
 #[test]
 fn a_variable_may_name_a_file_with_the_value() {
     let scratch = Scratch::new();
@@ -52,11 +52,9 @@ fn a_variable_may_name_a_file_with_the_value() {
     let all = shown(&[("SWIM_NAME", "plain"), ("SWIM_NAME_FILE", &name)], &[]);
     assert_eq!(line(&all, "name"), "name = \"from a file\"  # SWIM_NAME_FILE");
     let nothing = scratch.path("nothing");
-    let all = shown(&[("SWIM_NAME", "plain"), ("SWIM_NAME_FILE", &nothing)], &[]);
-    assert_eq!(line(&all, "name"), "name = \"plain\"  # SWIM_NAME");
-    assert_eq!(
-        all.stderr,
-        format!("warning: SWIM_NAME_FILE: cannot read {nothing}: no such file. Using SWIM_NAME instead")
+    let ended = Swim::run_in(&[("SWIM_NAME", "plain"), ("SWIM_NAME_FILE", &nothing)], ["config", "--show"]);
+    assert!(
+        ended.refused(2).starts_with(&format!("error: SWIM_NAME_FILE: cannot read {nothing}: no such file"))
     );
 }
 
@@ -163,12 +161,12 @@ fn a_source_with_precedence_replaces_another_kind_of_authentication() {
 
 /// Kubernetes sets `SWIM_PORT` and other variables for a service named `swim`.
 #[test]
-fn unknown_variables_that_resemble_a_setting_cause_a_warning() {
-    let all = shown(
-        &[("SWIM_NMAE", "x"), ("SWIM_PORT", "tcp://10.0.0.1:7946"), ("SWIM_SERVICE_HOST", "10.0.0.1")],
-        &[],
-    );
-    assert_eq!(all.stderr, "warning: unknown variable SWIM_NMAE; did you mean SWIM_NAME?");
+fn only_unknown_variables_that_resemble_a_setting_are_refused() {
+    let link = "tcp://10.0.0.1:7946";
+    let all = shown(&[("SWIM_PORT", link), ("SWIM_DNS_PORT", link), ("SWIM_SERVICE_HOST", "10.0.0.1")], &[]);
+    assert_eq!(all.stderr, "");
+    let ended = Swim::run_in(&[("SWIM_NMAE", "x")], ["config", "--show"]);
+    assert_eq!(ended.refused(2), "error: unknown variable SWIM_NMAE; did you mean SWIM_NAME?");
 }
 
 /// A cluster without keys adopts its first one. Meanwhile plain frames are accepted.
@@ -240,7 +238,8 @@ preset = "lan"
 # Not converted:
 # log_level: set SWIM_LOG in the environment"#;
     assert_eq!(made.lines.join("\n"), expected);
-    let settings = expected.replace("\n# on", "\non").replace("\n# rpc = ", "\nrpc = ");
+    let settings = expected.replace("\n# on", "\non").replace("\n# rpc", "\nrpc");
+    scratch.file("rpc.token", "t0ken");
     let settings =
         settings.replace("/etc/swim/", &scratch.path("")).replace("/var/lib/swim/", &scratch.path(""));
     Swim::run(["keygen", &scratch.path("cluster.key")]);

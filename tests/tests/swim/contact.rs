@@ -54,15 +54,15 @@ fn expect_answers(node: &mut Swim, state: &str) {
     };
     let column = cells("| answer").iter().position(|cell| cell.trim_matches('`') == state).expect(state);
     let code = |args| node.command(args).code().expect("a code").to_string();
-    let warns =
-        |args| if node.command(args).success().stderr.is_empty() { "succeeds" } else { "warns" }.to_owned();
     for (row, answer) in [
+        ("| `swim members`", code("members")),
+        ("| `swim members`", code("event deploy")),
         ("| `swim state get`", code("state get none")),
-        ("| `swim state set`", warns(&*format!("state set {state} on"))),
-        ("| `swim state list`", warns("state list")),
+        ("| `swim state set`", code(&*format!("state set {state} on"))),
+        ("| `swim state list`", code("state list")),
         ("| `swim store get`", code("store get nobody none")),
         ("| `/members`", get(site(node), "/members").0.to_string()),
-        ("| `/members`", get(site(node), "/channels").0.to_string()),
+        ("| `/channels`", get(site(node), "/channels").0.to_string()),
         ("| `/services`", get(site(node), "/services").0.to_string()),
         ("| `/ready`", get(site(node), "/ready").0.to_string()),
         (
@@ -256,4 +256,33 @@ fn the_first_run_of_a_handler_has_the_value_of_the_cluster_or_else_that_of_the_s
     bob.leave();
     let _alice = start(&seed);
     expect_runs("1\n2\n3\n3\n");
+}
+
+#[test]
+fn a_node_changes_keys_only_once_it_has_joined() {
+    let (scratch, seed) = (Scratch::new(), free_addr());
+    let (key, _, new) = (scratch.encrypting_key("old"), scratch.encrypting_key("new"), scratch.path("new"));
+    let mut alice = Swim::node("alice", &format!("{key} --join {seed}"));
+    alice.place();
+    alice.command(&format!("keys install {new}")).refused(75);
+    let _bob = Swim::node("bob", &format!("{key} --bind {seed} --join {}", alice.addr()));
+    alice.wait_for_member("joined", "bob");
+    assert!(eventually(|| alice.command("keys list").code() == Some(0)));
+    assert!(alice.output(&format!("keys install {new}")).contains("2 of 2"));
+}
+
+#[test]
+fn the_metrics_count_a_failed_member_as_left_after_its_removal() {
+    let [mut alice, bob] = Swim::cluster([("alice", PROXY), ("bob", "--plain")]);
+    let addr = site(&mut alice);
+    bob.crash();
+    alice.wait_for_member("failed", "bob");
+    let has_one = |state: &str| {
+        let is_it =
+            |line: &str| line.starts_with("swim_members{") && line.contains(state) && line.ends_with(" 1");
+        get(addr, "/metrics").1.lines().any(is_it)
+    };
+    assert!(!has_one("left"));
+    alice.output("force-leave bob");
+    assert!(has_one("left"));
 }

@@ -134,10 +134,8 @@ fn a_meaningless_argument_causes_a_warning() {
     let [alice] = Swim::cluster([("alice", "--plain")]);
     for (args, why) in [
         ("set maintenance=2h", Some("maintenance = 2h has no end")),
-        ("set service/web=http", Some("does not begin with a port")),
         ("set service/a.b=8080", Some("use letters, digits and hyphens")),
         ("set service/web=8080", None),
-        ("members --status dead", Some("unknown status dead")),
         ("members --status fail.*", None),
         ("members --status suspect", None),
     ] {
@@ -145,6 +143,7 @@ fn a_meaningless_argument_causes_a_warning() {
         assert!(warning.contains(why.unwrap_or_default()), "{args}: {warning}");
         assert_eq!(warning.is_empty(), why.is_none(), "{args}: {warning}");
     }
+    assert!(alice.command("set service/web=http").refused(2).contains("does not begin with a port"));
 }
 
 #[test]
@@ -206,15 +205,36 @@ fn the_log_of_a_node_can_be_followed_at_any_level() {
 }
 
 #[test]
-fn a_node_without_room_for_events_runs_and_reports_the_reason() {
-    let values: String = (0..REGISTERS_MAX).map(|number| format!(" --set key-{number}=v")).collect();
+fn a_node_has_as_many_tags_as_leave_room_for_its_version_and_for_events() {
+    let values: String = (2..REGISTERS_MAX).map(|number| format!(" --set key-{number}=v")).collect();
     let [alice] = Swim::cluster([("alice", &format!("--plain {values}"))]);
-    let why = "this node cannot handle events and queries; it needs room for one more tag";
-    alice.wait_for_warning(&why[5..]);
-    for args in ["event deploy", "query up"] {
-        assert!(alice.command(args).refused(1).ends_with(why), "{args}");
-    }
-    assert_eq!(alice.leave().code(), Some(0));
+    alice.output("event deploy");
+    alice.output("set key-2=w");
+    assert!(alice.command("set more=v").refused(1).contains("62 tags"));
+    assert!(
+        Swim::node("bob", &format!("--plain {values} --set more=v")).end().refused(2).contains("62 tags")
+    );
+}
+
+#[test]
+fn commands_over_tcp_need_a_token_or_the_choice_of_none_also_on_this_host() {
+    let rpc = free_addr().to_string();
+    let refused = Swim::node("alice", &format!("--plain --rpc {rpc}")).end();
+    assert!(refused.refused(2).contains("every user of this host"), "{}", refused.stderr);
+    let _alice = Swim::cluster([("alice", &format!("--plain --rpc {rpc} --rpc-auth-file none"))]);
+    Swim::run(["members", "--rpc", &rpc]).success();
+    let open =
+        Swim::run("config --check --name a --plain --rpc 0.0.0.0:7373 --rpc-auth-file none".split(' '));
+    assert!(open.refused(2).contains("from other hosts"), "{}", open.stderr);
+}
+
+#[test]
+fn a_huge_request_is_refused_with_the_limit() {
+    let [alice] = Swim::cluster([("alice", "--plain")]);
+    let mut client = Client::connect_unix(alice.socket(), None).expect("a node");
+    client.event("small", b"x", false).expect("it is sent");
+    let refused = client.event("huge", &vec![b'x'; 1 << 20], false);
+    assert!(matches!(&refused, Err(Error::Refused(why)) if why.text.contains("128 KiB")), "{refused:?}");
 }
 
 #[test]
@@ -233,7 +253,7 @@ fn a_node_accepts_commands_only_with_the_token() {
 #[test]
 fn each_token_has_its_own_permissions() {
     let scratch = Scratch::new();
-    let tokens = scratch.file("tokens", "watch read t1\nci send t2\ns3cret\n");
+    let tokens = scratch.file("tokens", "watch read t1\nci send t2\nops all s3cret\n");
     let [mut alice] = Swim::cluster([("alice", &format!("--plain --rpc-auth-file {tokens}"))]);
     let [watch, ci] = ["watch read t1", "t2"].map(|line| scratch.file(&line[..2], line));
     for (token, allowed, refusals) in [
@@ -252,7 +272,7 @@ fn each_token_has_its_own_permissions() {
                 ("leave", "ci may not make a node leave"),
             ],
         ),
-        (&tokens, &["set role=db"], &[]),
+        (&scratch.file("ops", "s3cret"), &["set role=db"], &[]),
     ] {
         for args in allowed {
             alice.output(&format!("{args} --rpc-auth-file {token}"));
@@ -562,7 +582,7 @@ fn a_member_that_is_marked_as_left_before_its_failure_is_detected_does_not_fail(
 
     bob.signal(Signal::STOP);
     let reported = alice.command("force-leave bob").success().stderr;
-    assert!(reported.contains("bob is alive") && reported.contains("counts as left"), "{reported}");
+    assert!(reported.contains("bob is alive") && reported.contains("will count as left"), "{reported}");
     bob.crash();
     alice.wait_for_member("failed", "bob");
     carol.wait_for_member("failed", "bob");

@@ -296,3 +296,26 @@ fn a_command_for_seeds_does_not_outlive_its_node() {
     };
     assert!(eventually(|| !runs()));
 }
+
+#[test]
+fn the_command_to_join_asks_the_name_server_of_the_node() {
+    let dns = Dns::start();
+    let (mut alice, port) = member();
+    dns.hosts("alice.test", &["127.0.0.1"]);
+    let [bob] = Swim::cluster([("bob", &format!("--plain {}", dns.option()))]);
+    assert!(bob.command("join nobody.test").refused(1).contains("nobody.test"));
+    bob.output(&format!("join alice.test:{port}"));
+    alice.wait_for_member("joined", "bob");
+}
+
+/// Debian gives the name of a host this address.
+#[test]
+fn a_seed_at_another_loopback_address_of_the_node_is_the_node_itself() {
+    tests::require::linux("answers at all loopback addresses");
+    let port = crate::process::free_addr().port();
+    let options =
+        format!("--plain --bind 0.0.0.0:{port} --advertise 127.0.0.1:{port} --join 127.0.1.1:{port}");
+    let [alice] = Swim::cluster([("alice", &options)]);
+    alice.output("state list");
+    assert!(!alice.leave().events().iter().any(|event| event["event"] == "join_failed"));
+}

@@ -282,6 +282,7 @@ impl Cluster {
         };
         let mut command = Command::new("sh");
         command.args(["-c", &script, PROGRAM]).current_dir(&self.folder).env("XDG_RUNTIME_DIR", &self.folder);
+        command.env("XDG_STATE_HOME", self.folder.join("state"));
         // On real hosts, a command finds the one node of its host.
         if !script.contains("--rpc") && self.addrs[0].0.starts_with("10.") {
             command.env("SWIM_RPC_ADDR", self.folder.join("swim/db-1.sock"));

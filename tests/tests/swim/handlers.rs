@@ -64,7 +64,9 @@ fn node(on: &str) -> Swim {
 fn a_handler_gets_the_same_input_as_under_serf() {
     let scratch = Scratch::new();
     let (pipe, lines) = pipe(&scratch);
-    let mut bob = Swim::node("bob", "--plain --set role=db --set k=$(id),`id`");
+    let mut bob = Swim::node("bob", "--plain --set role=db");
+    bob.place();
+    bob.output("set k=$(id),`id`");
     let on = format!("member-join={}", command(&pipe));
     let options = format!("--plain --set role=web --join {}", bob.addr());
     let _alice = Swim::node_with("alice", &options, &["--set", "zone-x=a b", "--on", &on]);
@@ -98,7 +100,9 @@ fn the_last_of_many_quick_events_is_never_lost() {
 fn the_output_of_a_failed_handler_is_not_a_response() {
     let ended = node("query:x=echo oops; exit 3").command("query x --timeout 1min");
     assert_eq!(ended.lines, [""; 0]);
-    assert_eq!(ended.stderr, "warning: alice did not respond: its command failed with exit status: 3");
+    assert!(
+        ended.stderr.starts_with("warning: alice did not respond: its command failed with exit status: 3\n")
+    );
 }
 
 #[test]
@@ -113,7 +117,8 @@ fn a_query_names_a_silent_member_and_not_one_without_a_handler() {
     assert!(eventually(|| query("1min").lines.len() == 2));
     assert_eq!(query("1min").stderr, "");
     bob.signal(Signal::STOP);
-    let ended = alice.command("query x --node bob --timeout 500ms").success();
+    let ended = alice.command("query x --node bob --timeout 500ms");
+    ended.refused(1);
     assert!(
         ended.stderr.starts_with("warning: bob did not respond: ") && ended.lines.is_empty(),
         "{}",
@@ -210,11 +215,11 @@ fn an_event_that_is_replaced_behind_a_slow_handler_is_counted_and_one_without_co
     let has_metric = |line: &str| {
         eventually(|| get(addr, "/metrics").1.contains(&format!("swim_handler_events_{line}\n")))
     };
-    for event in ["slow --no-coalesce", "deploy v1 --no-coalesce", "deploy v2"] {
+    for event in ["slow", "deploy v1", "deploy v2 --coalesce"] {
         alice.output(&format!("event {event}"));
     }
     assert!(has_metric("waiting 2") && has_metric("replaced_total 0"));
-    alice.output("event deploy v3");
+    alice.output("event deploy v3 --coalesce");
     assert!(has_metric("replaced_total 1"));
     opened.write_all(b"done\n").expect("there is room");
     assert_eq!(lines_until(&lines, "v3"), ["v1", "v3"]);
@@ -236,4 +241,61 @@ fn a_query_does_not_wait_for_a_monitor_but_for_a_client_that_may_respond() {
     let (_, Record::Query { id, .. }) = client.next_record().expect("a record") else { panic!("a query") };
     client.respond(id, b"yes").expect("it is still open");
     assert_eq!(query.end().lines, ["alice: yes"]);
+}
+
+#[test]
+fn each_event_of_a_burst_is_handled_even_if_the_node_leaves_meanwhile() {
+    let scratch = Scratch::new();
+    let (pipe, lines) = pipe(&scratch);
+    let (gate, mut opened) = open_pipe(&scratch, "gate");
+    let mut alice = node(&format!("user:order=read word < {gate}; echo working; cat > {pipe}"));
+    for item in 1..=5 {
+        alice.output(&format!("event order {item}"));
+    }
+    alice.signal(Signal::TERM);
+    alice.wait_for_member("left", "alice");
+    opened.write_all(&b"go\n".repeat(5)).expect("there is room");
+    alice.end().success();
+    assert_eq!(lines_until(&lines, "5"), ["1", "2", "3", "4", "5"]);
+}
+
+#[test]
+fn a_node_whose_handlers_outlast_its_exit_names_them_and_fails() {
+    let alice = node("user=exec sleep 600");
+    for name in ["first", "second"] {
+        alice.output(&format!("event {name}"));
+    }
+    let ended = alice.leave();
+    assert!(ended.refused(1).contains("2 handlers did not finish"), "{}", ended.stderr);
+    assert!(ended.stderr.contains("user second: skipped"), "{}", ended.stderr);
+}
+
+#[test]
+fn a_query_fails_if_one_of_its_handlers_does() {
+    let alice = node("query=test $SERF_QUERY_NAME = good && echo yes");
+    assert_eq!(alice.output("query good --timeout 1min"), "alice: yes");
+    assert!(alice.command("query bad --timeout 1min").refused(1).ends_with("the query failed on 1 member"));
+}
+
+#[test]
+fn a_handler_gets_no_key_and_no_token_and_only_a_token_with_all_rights_sees_its_command() {
+    let scratch = Scratch::new();
+    let tokens = scratch.file("tokens", "ops all 0ps-t0ken\ndash read d4sh-t0ken # for the wall\n");
+    let environment =
+        [("SWIM_DEFAULT_SECRET", &*"7".repeat(64)), ("SWIM_RPC_AUTH", "0ps-t0ken"), ("OTHER", "kept")];
+    let on = "query=: hunter2; echo \"[$SWIM_DEFAULT_SECRET$SWIM_RPC_AUTH$OTHER]\"";
+    let run = "run --json --name alice --bind 127.0.0.1:0 --rpc-auth-file".split(' ');
+    let mut alice =
+        Swim::start_in(&environment, run.chain([&*tokens, "--on", on, "--on", "user=: hunter2; exit 3"]));
+    alice.place();
+    let socket = alice.socket();
+    let start = |token, args: &str| {
+        Swim::start_in(&[("SWIM_RPC_AUTH", token)], args.split(' ').chain(["--rpc", &socket]))
+    };
+    assert_eq!(start("0ps-t0ken", "query env --timeout 1min").end().success().lines, ["alice: [kept]"]);
+    start("0ps-t0ken", "event deploy").end().success();
+    for (token, sees_command) in [("0ps-t0ken", true), ("d4sh-t0ken", false)] {
+        let line = start(token, "monitor --level info").wait_for_text("exit status: 3");
+        assert_eq!(line.contains("hunter2"), sees_command, "{line}");
+    }
 }

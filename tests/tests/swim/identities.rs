@@ -249,8 +249,7 @@ fn a_stolen_host_is_banned_by_one_command_and_returns_with_a_new_identity() {
 
     let ban = operator.sign_ban("db-3", "db-3.ban");
     let given = five.command(&format!("ban {ban}")).success();
-    assert_eq!(given.stderr.lines().count(), 1, "{}", given.stderr);
-    assert!(given.stderr.starts_with("warning: this node has no state file. "), "{}", given.stderr);
+    assert_eq!(given.stderr, "");
     assert_eq!(given.lines, ["db-3 is banned, everywhere after about a second"]);
     let mut others = [one, two, four, five];
     // Calls between the other members continue.
@@ -328,7 +327,7 @@ fn a_node_without_an_identity_reports_that_others_require_one() {
 }
 
 #[test]
-fn a_ban_lists_members_without_identities_and_runs_a_handler() {
+fn a_ban_fails_with_the_members_that_need_no_identity_and_runs_a_handler() {
     let operator = Operator::new();
     let identity = operator.identity("db-1", "db-1.id");
     let [key, reported, ban, state] =
@@ -347,7 +346,8 @@ fn a_ban_lists_members_without_identities_and_runs_a_handler() {
     for (member, warnings) in [("db-3", 1), ("db3", 2)] {
         let _ = fs::remove_file(&ban);
         operator.sign_ban(member, "db-3.ban");
-        let given = one.command(&format!("ban {ban} --json")).success();
+        let given = one.command(&format!("ban {ban} --json"));
+        given.refused(1);
         assert_eq!(given.stderr.lines().count(), warnings, "{}", given.stderr);
         assert!(given.stderr.contains("communicate with db-1, db-2 as a member without"), "{}", given.stderr);
         let given = given.json();
@@ -391,7 +391,7 @@ fn the_page_shows_no_failure_where_the_operator_expects_no_member() {
 #[test]
 fn a_ban_survives_a_restart_of_all_members_without_a_state() {
     let operator = Operator::new();
-    let mut one = operator.start("db-1", "");
+    let mut one = operator.start("db-1", "--state off");
     let join = format!("--join {}", one.addr());
     let mut stolen = operator.start("db-3", &join);
     one.wait_for_member("joined", "db-3");

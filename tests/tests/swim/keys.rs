@@ -201,21 +201,22 @@ fn a_changed_key_file_decides_which_key_is_used() {
     cluster.done("keys use new.key");
     drop(bob);
     assert_eq!(alice.leave().code(), Some(0));
-    let sealing = |cluster: &Cluster| {
+    let sealing = |count: usize| {
         let keys = cluster.keys();
-        assert_eq!(keys.len(), 2, "both open: {keys:?}");
+        assert_eq!(keys.len(), count, "{keys:?}");
         keys.into_iter().find(|key| key.len() == 3).expect("a mark")[0].clone()
     };
     let mut alice = cluster.start("alice", "");
     alice.addr();
-    assert_ne!(sealing(&cluster), old);
+    cluster.done("force-leave bob --prune");
+    assert_ne!(sealing(2), old);
     assert_eq!(alice.leave().code(), Some(0));
     cluster.scratch.encrypting_key("third.key");
     fs::copy(cluster.scratch.path("third.key"), cluster.scratch.path("old.key")).expect("a file");
     let mut alice = cluster.start("alice", "");
     alice.addr();
     let reported = cluster.done("info").lines.join("\n");
-    assert!(reported.contains(&format!("sealing_key = {}", sealing(&cluster))), "{reported}");
+    assert!(reported.contains(&format!("sealing_key = {}", sealing(1))), "{reported}");
     assert!(!reported.contains(&old), "{reported}");
 }
 

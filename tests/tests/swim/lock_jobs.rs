@@ -103,7 +103,7 @@ fn a_daemon_is_awaited_although_the_own_process_group_is_outside_of_the_containe
     let socket = node.socket();
     // The command ends only once the daemon has left its group.
     let script = "exec 3>&1; : $(setsid -f sh -c 'exec >&3; sleep 1; echo done')";
-    let lock = ["lock", "job", "--rpc", &socket, "--wait-for-daemons", "--", "sh", "-c", script];
+    let lock = ["lock", "job", "--rpc", &socket, "--", "sh", "-c", script];
     assert_eq!(Swim::start_wrapped(&tests::require::pid_namespace(), lock).end().success().lines, ["done"]);
 }
 
@@ -139,7 +139,7 @@ fn a_command_can_wait_for_the_end_of_a_daemon() {
 }
 
 #[test]
-fn a_daemon_outlives_its_command_and_keeps_the_lock_only_on_request() {
+fn a_daemon_keeps_the_lock_of_its_command_unless_it_is_to_be_left_alone() {
     require_linux();
     let node = alice("");
     let scratch = Scratch::new();
@@ -147,10 +147,10 @@ fn a_daemon_outlives_its_command_and_keeps_the_lock_only_on_request() {
     assert!(Command::new("mkfifo").arg(&fifo).status().expect("mkfifo").success());
     // The command ends only once the daemon has left its group.
     let script = format!("echo started $(setsid -f sh -c 'echo $$; exec cat {fifo} >/dev/null 2>&1')");
-    lock(&node, "", &script).end().success();
+    lock(&node, "--keep-daemons", &script).end().success();
     fs::write(&fifo, "").expect("the daemon still reads");
 
-    let mut command = lock(&node, "--wait-for-daemons", &script);
+    let mut command = lock(&node, "", &script);
     command.wait_for_text("started");
     lock(&node, "--wait 1s", "true").end().refused(75);
     fs::write(&fifo, "").expect("the daemon reads");
@@ -186,7 +186,7 @@ fn a_process_in_another_session_ends_before_a_terminated_or_lost_lock_is_free() 
     let mut command = lock(&node, "", &format!("{DAEMON}; exec sleep 600"));
     let daemon = daemon_of(&mut command);
     command.signal(Signal::TERM);
-    assert!(command.end().refused(143).contains("--keep-daemons"));
+    command.end().refused(143);
     assert!(!Path::new(&daemon).exists());
 
     let mut command = lock(&node, "", &format!("trap '' TERM; {DAEMON}; exec sleep 600"));

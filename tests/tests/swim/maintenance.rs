@@ -64,21 +64,6 @@ fn a_maintenance_survives_a_crash_and_ends_at_its_time() {
 }
 
 #[test]
-fn a_renamed_host_keeps_the_tags_of_commands_and_names_them_once() {
-    let scratch = Scratch::new();
-    let options = format!("--plain --state {}", scratch.path("state"));
-    let [image] = Swim::cluster([("image", &options)]);
-    image.output("set role=primary");
-    image.leave();
-    for is_first_start in [true, false] {
-        let [clone] = Swim::cluster([("clone", &options)]);
-        assert!(clone.output("members").contains("role=primary"));
-        let log = clone.leave().stderr;
-        assert_eq!(log.contains("state.tags: role = primary"), is_first_start, "{log}");
-    }
-}
-
-#[test]
 fn a_failed_host_can_be_put_into_maintenance_by_another_member() {
     let [mut alice, bob, mut carol] =
         Swim::cluster([("alice", "--plain --http 0"), ("bob", "--plain"), ("carol", "--plain")]);

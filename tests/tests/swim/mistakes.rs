@@ -199,7 +199,7 @@ mistakes! { option;
     plain_frames_for_years: "--key-file DIR/key --plain-frames accept --plain-until 2999-01-01T00:00:00Z" => USAGE,
         "plain_until is more than 30 days away; choose an earlier time";
     a_moment_that_is_none: "--plain-until tomorrow" => USAGE,
-        "--plain-until: 'tomorrow': expected a time in UTC, such as 2030-01-31T12:00:00Z";
+        "--plain-until: 'tomorrow': expected a date and a time, such as 2030-01-31T12:00:00Z";
     a_state_below_a_file: "--state DIR/key/state" => FAILED,
         "cannot write the state to DIR/key/state: a component of the path is not a directory: choose another path";
     a_state_that_is_a_folder: "--state DIR" => FAILED,

@@ -68,7 +68,10 @@ fn idle_contexts_leave_descriptors_to_the_node() {
 fn localhost_is_each_loopback_address() {
     tests::require::ipv6();
     let rpc = free_addr().port();
-    let mut alice = Swim::node("alice", &format!("--plain --http localhost:0 --rpc localhost:{rpc}"));
+    let mut alice = Swim::node(
+        "alice",
+        &format!("--plain --http localhost:0 --rpc localhost:{rpc} --rpc-auth-file none"),
+    );
     let http = site(&mut alice).port();
     for ip in ["127.0.0.1", "::1"] {
         let addr = |port| SocketAddr::new(ip.parse().expect("an address"), port);

@@ -44,7 +44,7 @@ pub(crate) struct Swim {
     runtime: RuntimeFolder,
 }
 
-/// Folder for the command socket of one program, so that commands of other tests do not find its node.
+/// Folder for the command socket and the default state of one program, so that other tests find neither.
 struct RuntimeFolder(PathBuf);
 
 /// Exit status and output of a program.
@@ -125,9 +125,15 @@ impl Swim {
         // macOS sets close-on-exec in a second step, so another test's node could inherit a pipe and keep it open.
         static SPAWNING: Mutex<()> = Mutex::new(());
         let _alone = cfg!(target_os = "macos").then(|| SPAWNING.lock());
+        let args = with_own_port(args.into_iter().map(|arg| arg.as_ref().to_owned()).collect());
+        if args.first().is_none_or(|command| command != "config") {
+            // It detects failures sooner.
+            command.env("SWIM_DEFAULT_PRESET", "local");
+        }
         let mut child = command
-            .args(with_own_port(args.into_iter().map(|arg| arg.as_ref().to_owned()).collect()))
+            .args(args)
             .env("XDG_RUNTIME_DIR", &runtime.0)
+            .env("XDG_STATE_HOME", runtime.0.join("state"))
             .env("no_proxy", "127.0.0.1")
             .envs(environment.iter().copied())
             .stdin(Stdio::null())

@@ -156,3 +156,18 @@ fn a_response_comes_from_the_address_that_was_asked() {
         udp::request(second, &question("alice.node.swim", TYPE::A), TIMEOUT).expect("an answer");
     assert_eq!((from, read(&answer)), (second, (RCODE::NoError, 1)));
 }
+
+#[test]
+fn a_response_copies_the_wish_for_dnssec() {
+    let mut alice = Swim::node("alice", "--plain --serve-dns 0");
+    for flags in [0, 0x8000] {
+        let query = question("alice.node.swim", TYPE::A);
+        let mut query = Packet::parse(&query).expect("a question");
+        *query.opt_mut() =
+            Some(simple_dns::rdata::OPT { opt_codes: Vec::new(), udp_packet_size: 1_232, version: 0, flags });
+        let query = query.build_bytes_vec().expect("a question");
+        let (answer, _) = udp::request(name_server(&mut alice), &query, TIMEOUT).expect("an answer");
+        // The OPT record is last, and ends with its flags and the length of its options.
+        assert_eq!(answer[answer.len() - 4..][..2], query[query.len() - 4..][..2]);
+    }
+}

@@ -96,7 +96,7 @@ fn the_register_of_an_unhealthy_service_has_a_short_reason() {
         (format!("http://{moved}"), "status 302, a redirect"),
         ("http://127.0.0.1:1/".into(), "Connection refused"),
         ("sleep 600".into(), LATE),
-        ("yes | head -c 1000000; printf 'no \\033[2Jdisk\\n\\n'; exit 3".into(), "no \\u{1b}[2Jdisk"),
+        ("yes | head -c 1000000; printf 'no \\033[2Jdisk\\n\\n'; exit 4".into(), "exit status: 4"),
         ("yes".into(), LATE),
         ("exit 3".into(), "exit status: 3"),
     ];
@@ -197,7 +197,7 @@ fn an_invalid_service_is_refused_with_its_line_and_advice() {
 
 #[test]
 fn a_member_without_room_for_a_service_reports_it_once_and_retries() {
-    let registers: String = (0..64).map(|number| format!(" --set key-{number}=v")).collect();
+    let registers: String = (0..62).map(|number| format!(" --set key-{number}=v")).collect();
     let mut alice = node(&registers, &["web:80=true", "db:81=true"]);
     alice.wait_for_warning("service/");
     alice.output("unset key-1 key-2");
@@ -241,4 +241,12 @@ fn a_users_register_with_the_prefix_of_services_stays_until_the_member_has_left(
     assert_eq!(alice.leave().code(), Some(0));
     bob.wait_for_member("left", "alice");
     assert!(!bob.events().iter().any(|event| event["key"] == "service/web" && event["value"].is_null()));
+}
+
+#[test]
+fn the_output_of_a_failed_check_is_logged_and_not_published() {
+    let mut alice = node("", &["db:80=echo no route to postgres://app:hunter2@db; exit 2"]);
+    wait_for(&mut alice, "db", Some("80 failing: exit status: 2"));
+    alice.wait_for_warning("hunter2");
+    assert!(!alice.output("members --json").contains("hunter2"));
 }

@@ -327,3 +327,69 @@ fn a_state_of_a_newer_version_is_kept() {
     assert_eq!((refused.code(), fs::read(&path).expect("a state")), (Some(2), newer));
     assert_eq!(fs::read_to_string(scratch.path("state.last")).expect("it is there"), "precious");
 }
+
+#[test]
+fn a_node_keeps_its_tags_channels_and_keys_by_default_and_changes_no_key_without_a_state() {
+    let scratch = Scratch::new();
+    let (old, _, new) = (scratch.encrypting_key("old"), scratch.encrypting_key("new"), scratch.path("new"));
+    let start = |more: &str| {
+        let args = format!("run --json --name alice --bind 127.0.0.1:0 {old} {more}");
+        let mut node = Swim::start_in(&[("XDG_STATE_HOME", &scratch.path("home"))], args.split_whitespace());
+        node.place();
+        node
+    };
+    let alice = start("");
+    for command in ["set role=db", "state set mode on", &format!("keys install {new}")] {
+        alice.output(command);
+    }
+    let keys = alice.output("keys list");
+    alice.leave().success();
+    assert!(fs::exists(scratch.path("home/swim/swim/alice.state")).expect("a folder"));
+    let alice = start("");
+    assert!(alice.output("members").contains("role=db"));
+    assert_eq!([alice.output("state get mode"), alice.output("keys list")], ["on".into(), keys]);
+    for other in ["--cluster shop", "--state off"] {
+        start(other).command("state get mode").refused(1);
+    }
+    let refused = start("--state off").command(&format!("keys install {new}"));
+    assert!(
+        refused.code() == Some(1)
+            && format!("{}{:?}", refused.stderr, refused.lines).contains("state is off")
+    );
+}
+
+#[test]
+fn a_state_follows_a_rotation_of_keys_but_not_a_move_to_another_cluster() {
+    let scratch = Scratch::new();
+    let state = format!("--state {}", scratch.path("state"));
+    let [staging, rotated, production] = ["staging", "rotated", "production"].map(|name| scratch.key(name));
+    let [host] = Swim::cluster([("host", &format!("{staging} {state}"))]);
+    host.output("state set mode test");
+    host.output("set role=canary");
+    host.leave().success();
+    let [host] = Swim::cluster([("host", &format!("{rotated} {state}"))]);
+    assert_eq!(host.output("state get mode"), "test");
+    host.leave().success();
+
+    let [seed, host] = Swim::cluster([("seed", &production), ("host", &format!("{production} {state}"))]);
+    host.wait_for_warning("it is from another cluster");
+    for node in [&host, &seed] {
+        node.command("state get mode").refused(1);
+        assert!(!node.output("members").contains("canary"));
+    }
+}
+
+#[test]
+fn a_node_that_starts_from_the_image_of_another_does_not_get_its_tags() {
+    let scratch = Scratch::new();
+    let options = format!("--plain --state {}", scratch.path("state"));
+    let [first] = Swim::cluster([("db-1", &options)]);
+    first.output("set role=primary");
+    first.leave().success();
+    for _ in 0..2 {
+        let [second] = Swim::cluster([("db-2", &options)]);
+        assert!(!second.output("members").contains("primary"));
+        second.leave().success();
+    }
+    assert!(fs::read_to_string(scratch.path("state.tags.last")).expect("they are kept").contains("primary"));
+}

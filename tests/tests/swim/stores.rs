@@ -79,9 +79,10 @@ fn a_member_with_more_key_values_than_a_node_copies_is_reported() {
     let config = StoreConfig::new().max_bytes(64 << 20);
     bob.store_with(config, (0..20).fold(StoreWrite::new(), value)).expect("room");
     assert!(eventually(|| {
-        let listed = alice.command("store list").success();
+        let listed = alice.command("store list");
         assert!(listed.lines.is_empty(), "{:?}", listed.lines);
-        listed.stderr.contains("bob: its latest key-values exceed store_member_limit")
+        listed.code() == Some(75)
+            && listed.stderr.contains("bob: its latest key-values exceed store_member_limit")
     }));
 }
 

@@ -359,8 +359,10 @@ fn json_and_metrics_contain_no_characters_that_control_a_terminal() {
 #[test]
 fn a_token_file_may_end_its_lines_with_carriage_returns() {
     let scratch = Scratch::new();
-    let (tokens, second) =
-        (scratch.file("tokens", "first-token\rsecond-token\r"), scratch.file("token", "second-token\n"));
+    let (tokens, second) = (
+        scratch.file("tokens", "a all first-token\rb all second-token\r"),
+        scratch.file("token", "second-token\n"),
+    );
     let [alice] = Swim::cluster([("alice", &*format!("--plain --rpc-auth-file {tokens}"))]);
     alice.output(&format!("members --rpc-auth-file {second}"));
 }

@@ -1,6 +1,7 @@
 //! Input as users type it, and as editors, shells and secret stores change it.
 
 use std::fs;
+use std::os::unix::fs::PermissionsExt;
 
 use crate::process::{Ended, Swim};
 use crate::scratch::Scratch;
@@ -115,8 +116,8 @@ fn the_name_of_a_setting_in_another_system_leads_to_a_suggestion() {
         let output = refusal(&[], &["config", "--check", &file]);
         assert_eq!(output, format!("error: {file}:1: unknown setting {word}; did you mean {key}?"));
         let [variable, meant] = [word, option].map(|word| word.replace('-', "_").to_uppercase());
-        let output = shown(&[(&format!("SWIM_{variable}"), "x")], &[]).stderr;
-        let line = format!("warning: unknown variable SWIM_{variable}; did you mean SWIM_{meant}?");
+        let output = refusal(&[(&format!("SWIM_{variable}"), "x")], &["config", "--show"]);
+        let line = format!("error: unknown variable SWIM_{variable}; did you mean SWIM_{meant}?");
         assert_eq!(output, line);
     }
 }
@@ -137,7 +138,7 @@ fn the_command_line_and_the_environment_read_a_value_alike() {
 }
 
 #[test]
-fn a_comma_separates_registers_in_a_variable_and_not_in_an_option() {
+fn a_comma_separates_registers_in_a_variable_and_is_refused_before_another_key_in_an_option() {
     let named = |name: &str, pairs: &[(&str, &str)], place: &str| {
         let pairs: Vec<_> = pairs.iter().map(|(key, value)| format!("\"{key}\" = \"{value}\"")).collect();
         [format!("{name} = {{ {} }}  # {place}", pairs.join(", "))]
@@ -148,11 +149,10 @@ fn a_comma_separates_registers_in_a_variable_and_not_in_an_option() {
     assert_eq!(variable.lines, set(&[("role", "web"), ("zone", "a, b")], "SWIM_SET"));
     let earlier = shown(&[("SWIM_REGISTERS", "a=1,leader=n1")], &[]);
     assert_eq!(earlier.lines, named("registers", &[("a", "1"), ("leader", "n1")], "SWIM_REGISTERS"));
-    let option = shown(&[], &["--set", typed, "--set", "blank= x "]);
-    assert_eq!(option.lines, set(&[("blank", " x "), ("role", "web,zone=a, b")], "--set"));
-    let warning = "warning: --set: the value of role is 'web,zone=a, b', including the commas. Repeat --set for \
-                   another value";
-    assert_eq!(option.stderr, warning);
+    let option = shown(&[], &["--set", "zone=a, b", "--set", "blank= x "]);
+    assert_eq!(option.lines, set(&[("blank", " x "), ("zone", "a, b")], "--set"));
+    let refused = refusal(&[], &["config", "--show", "--set", typed]);
+    assert!(refused.contains("give each its own --set"), "{refused}");
 }
 
 /// `docker run --env-file` keeps them.
@@ -241,9 +241,15 @@ fn a_service_in_a_variable_is_a_tag_of_its_own() {
         ("/a,/b=c", false),
         ("#fff,#000", false),
     ] {
-        let all = shown(&[("SWIM_SET", &format!("role={value}"))], &[]);
-        assert_eq!(all.lines, [format!("set = {{ \"role\" = {value:?} }}  # SWIM_SET")]);
-        assert_eq!(all.stderr.contains("the value of role is"), is_doubtful, "{value}: {}", all.stderr);
+        let variable = [("SWIM_SET", &*format!("role={value}"))];
+        if is_doubtful {
+            assert!(refusal(&variable, &["config", "--show"]).contains("may be several tags"), "{value}");
+        } else {
+            assert_eq!(
+                shown(&variable, &[]).lines,
+                [format!("set = {{ \"role\" = {value:?} }}  # SWIM_SET")]
+            );
+        }
     }
 }
 
@@ -290,42 +296,72 @@ fn a_file_of_secrets_may_have_comments_beside_its_keys() {
 }
 
 #[test]
-fn a_value_that_is_valid_but_probably_misread_causes_a_warning() {
-    for (variable, typed, warning) in [
-        ("SWIM_LOCK_VOTERS", r#"["a","b","c"]"#, "quotes and brackets are part of the name"),
-        ("SWIM_LOCK_VOTERS", "[a, b, c]", "quotes and brackets are part of the name"),
-        ("SWIM_LOCK_VOTERS", "a, b, c", ""),
-        ("SWIM_PLAIN_UNTIL", "2030-01-31T12:00:00.000+09:00", "the offset is ignored"),
-        ("SWIM_PLAIN_UNTIL", "2030-01-31T12:00:00.000+00:00", ""),
-        ("SWIM_PLAIN_UNTIL", "2030-01-31 12:00:00", ""),
-    ] {
-        let stderr = shown(&[(variable, typed)], &[]).stderr;
-        assert!(stderr.contains(warning) && stderr.is_empty() == warning.is_empty(), "{typed}: {stderr}");
+fn a_value_that_could_be_misread_is_understood_or_refused() {
+    for voters in [r#"["a","b","c"]"#, "[a, b, c]"] {
+        assert!(
+            refusal(&[("SWIM_LOCK_VOTERS", voters)], &["config", "--show"]).contains("quotes"),
+            "{voters}"
+        );
     }
-}
-
-#[test]
-fn a_setting_below_the_section_of_tags_causes_a_warning() {
+    assert_eq!(shown(&[("SWIM_LOCK_VOTERS", "a, b, c")], &[]).stderr, "");
     let scratch = Scratch::new();
-    let warnings = |text: &str| shown(&[], &[&scratch.file("swim.toml", text)]).stderr;
-    let below = warnings("[set]\nrole = 'db'\nidentity_required = true\n");
-    assert!(below.contains("swim.toml:3: identity_required is published as a tag"), "{below}");
-    for meant in ["[set]\nzone = 'a'\nname = 'b'\n", "set = { state = 'CA' }", "set.state = 'CA'"] {
-        assert_eq!(warnings(meant), "", "{meant}");
+    for time in ["2030-01-31T21:00:00.000+09:00", "2030-01-31T12:00Z", "2030-01-31 12:00:00"] {
+        let file = scratch.file("swim.toml", &format!("plain_until = {time}"));
+        for all in [shown(&[("SWIM_PLAIN_UNTIL", time)], &[]), shown(&[], &[&file])] {
+            assert!(
+                all.lines[0].starts_with("plain_until = \"2030-01-31T12:00:00Z\""),
+                "{time}: {:?}",
+                all.lines
+            );
+            assert_eq!(all.stderr, "");
+        }
     }
 }
 
 #[test]
-fn a_command_warns_of_an_argument_that_is_probably_misread() {
+fn a_setting_below_the_section_of_tags_is_refused() {
+    let scratch = Scratch::new();
+    let file = scratch.file("swim.toml", &format!("plain = true\n[set]\nrole = 'db'\nsecret = '{KEY}'\n"));
+    let below = refusal(&[], &["config", "--check", &file]);
+    assert!(below.contains("swim.toml:4: secret is a setting") && !below.contains(KEY), "{below}");
+    for meant in ["[set]\nrole = 'a'\n'name' = 'b'\n", "set = { state = 'CA' }", "set.state = 'CA'"] {
+        assert_eq!(shown(&[], &[&scratch.file("swim.toml", meant)]).stderr, "", "{meant}");
+    }
+}
+
+#[test]
+fn an_argument_that_could_be_misread_is_understood_or_refused() {
     let [node] = Swim::cluster([("alice", "--plain --set role=web --set rack=a")]);
-    for (command, warning) in [
-        ("members --tag role=db --tag role=web", "only the last --tag role counts"),
-        ("query q --tag role=web --tag role=db", "only the last --tag role counts"),
-        ("members --tag role=web --tag rack=a", ""),
-        ("maintenance 1h 30m", "30m is part of the reason"),
-        ("maintenance 1h30m 2 disks", ""),
+    for (command, why) in [
+        ("members --tag role=db --tag role=web", "--tag role is given twice"),
+        ("query q --tag role=web --tag role=db", "--tag role is given twice"),
+        ("members --status alvie", "alive"),
+        ("maintenance 1h 30 min", "write the time as one word"),
     ] {
-        let stderr = node.command(command).success().stderr;
-        assert!(stderr.contains(warning) && stderr.is_empty() == warning.is_empty(), "{command}: {stderr}");
+        assert!(node.command(command).refused(2).contains(why), "{command}");
+    }
+    for command in [
+        "members --tag role=web --tag rack=a --status alive",
+        "maintenance 1h 30m",
+        "maintenance 1h30m 2 disks",
+    ] {
+        assert_eq!(node.command(command).success().stderr, "", "{command}");
+    }
+}
+
+#[test]
+fn each_file_with_a_secret_causes_a_warning_if_all_users_can_read_it() {
+    let scratch = Scratch::new();
+    let (tokens, settings) =
+        (scratch.file("tokens", "s3cret"), scratch.file("swim.toml", &format!("secret = '{KEY}'")));
+    let check = || {
+        Swim::run(["config", "--check", &settings, "--name", "a", "--rpc-auth-file", &tokens])
+            .success()
+            .stderr
+    };
+    assert_eq!(check(), "");
+    for file in [&tokens, &settings] {
+        fs::set_permissions(file, fs::Permissions::from_mode(0o644)).expect("a file");
+        assert!(check().contains(&format!("chmod 600 {file}")), "{file}");
     }
 }

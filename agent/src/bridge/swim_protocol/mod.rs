@@ -125,6 +125,7 @@ pub(crate) fn start(options: &Args, settings: &Settings, ours: &Handle) -> Resul
 /// Reads the secret without the final line break, like the Python members.
 fn read_secret(file: &Path) -> Result<Secret, Problem> {
     let text = fs::read(file).map_err(|error| Problem::failed(files::cannot_read("", file, &error)))?;
+    files::warn_if_readable(file, "secret");
     let end = text.iter().rposition(|byte| !b"\r\n".contains(byte)).map_or(0, |last| last + 1);
     Ok(Secret::new(&text[..end]))
 }

@@ -25,6 +25,8 @@ use self::findings::{Finding, Kind};
 use self::verdict::{Answer, INTERVAL, Report, Rounds};
 use super::{ClientArgs, table};
 use crate::clock::{Clock, today};
+use crate::commands::internal::require;
+use crate::control::contact::Subject;
 use crate::problem::Problem;
 use crate::text::{abbreviate, count, printable};
 use crate::time::parse_duration;
@@ -39,7 +41,7 @@ Examples:
   # After an upgrade, wait until the cluster is healthy
   swim check --wait 1m && echo 'next host'
 
-Exit codes: 0 the cluster is healthy, 1 it has problems, 2 invalid command line.";
+Exit codes: 0 the cluster is healthy, 1 it has problems, 2 invalid command line, 75 the node has not joined yet.";
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
@@ -57,7 +59,8 @@ pub(super) fn run(args: &Args) -> Result<(), Problem> {
     let report = check(&args.client, args.expect, args.wait)?;
     args.client.print(|| text(&report), || object(&report))?;
     if report.has_passed {
-        return Ok(());
+        // A node that has not joined sees no fault of the others.
+        return require(&mut args.client.connect()?, Subject::Members);
     }
     if let Answer::VotersBehind(voters) = &report.answer {
         let voters = abbreviate(voters.iter().map(String::as_str));

@@ -115,9 +115,6 @@ pub(super) fn run(
         let next = || events.recv_timeout(deadline.saturating_sub(since_boot()));
         while let Ok(Event::Signal(_) | Event::Renewed { .. }) = next() {}
     }
-    if !options.wait_for_daemons && outcome.as_ref().is_ok_and(|(_, group)| group.orphans.were_terminated()) {
-        warn("processes that had left the command's group were ended, too; --keep-daemons lets them run");
-    }
     match outcome? {
         (Phase::Running, Group { status: Some(0), .. }) => Ok(()),
         (Phase::Running, group) => {
@@ -378,8 +375,6 @@ struct Group {
     is_empty: bool,
     /// Whether no process is left for which the lock must last.
     is_gone: bool,
-    /// Whether it lasts for the orphans of a command that ends by itself. Those may be daemons that it was to start.
-    awaits_orphans: bool,
     ending: Ending,
     orphans: Orphans,
     guard: Guard,
@@ -412,7 +407,6 @@ impl Group {
             has_used_terminal: false,
             is_empty: false,
             is_gone: false,
-            awaits_orphans: options.wait_for_daemons,
             ending: Ending::Nothing,
             orphans,
             guard,
@@ -473,8 +467,7 @@ impl Group {
             Ending::Kill => self.orphans.kill(),
             Ending::Terminate | Ending::Nothing => {}
         }
-        let awaits_orphans = self.awaits_orphans || self.ending != Ending::Nothing;
-        self.is_gone = self.is_empty && !(awaits_orphans && self.orphans.exist());
+        self.is_gone = self.is_empty && !self.orphans.exist();
     }
 }
 

@@ -38,7 +38,7 @@ Examples:
 
 All nodes need the same setting lock_voters. The command gets its own process group, the fencing token in SWIM_LOCK_TOKEN, \
 and the signals of swim lock. It cannot use a terminal: if standard input is one, it reads /dev/null. The lock is released \
-when the whole group has exited. If the lease is not renewed, the group gets SIGTERM 2 s before the lease expires, or 20 % \
+when the whole group has exited, and on Linux also the daemons that it has started. If the lease is not renewed, the group gets SIGTERM 2 s before the lease expires, or 20 % \
 of the lease if that is shorter, and SIGKILL when it expires.
 
 The exit code is that of the command, or 75 if the lock was not acquired or was lost. --skip-code \
@@ -77,10 +77,10 @@ struct Options {
     /// Without --wait: keep waiting while the node restarts or the voters' settings differ, and log the reason
     #[arg(long, conflicts_with = "wait")]
     keep_waiting: bool,
-    /// Keep the lock until the processes that have left the command's group have also exited; Linux only
+    /// Keep the lock until the processes that have left the command's group have also exited, which is the default on Linux
     #[arg(long)]
     wait_for_daemons: bool,
-    /// Never kill the processes that have left the command's group, even after a signal or the loss of the lock
+    /// Release the lock without waiting for the processes that have left the command's group, and never kill them, even after a signal or the loss of the lock
     #[arg(long, conflicts_with = "wait_for_daemons")]
     keep_daemons: bool,
 }

@@ -28,10 +28,6 @@ impl Orphans {
         !self.groups().is_empty()
     }
 
-    pub(super) fn were_terminated(&self) -> bool {
-        !self.terminated.is_empty()
-    }
-
     /// Sends SIGTERM once to each group.
     pub(super) fn terminate(&mut self) {
         for group in self.groups() {

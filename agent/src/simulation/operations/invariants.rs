@@ -11,7 +11,7 @@ use super::world::World;
 use super::{ROLE, Stop};
 use crate::clock::today;
 use crate::commands::check::cluster::ClusterView;
-use crate::config::{Settings, all_settings};
+use crate::config::{Settings, StatePath, all_settings};
 use crate::control::members;
 use crate::credentials::fingerprints;
 use crate::files::with_suffix;
@@ -57,14 +57,14 @@ fn expect_equal<T: PartialEq + std::fmt::Debug>(what: &str, found: &T, expected:
 impl World<'_> {
     /// Starts a node outside the cluster, with these settings and a copy of the host's files.
     pub(super) fn after_restart(&self, host: usize, settings: Settings) -> Result<Configuration, String> {
-        let (state, copy) = (settings.state.clone().expect("a state"), self.folder.path().join("copy"));
+        let (state, copy) = (settings.state_file().expect("a state"), self.folder.path().join("copy"));
         fs::write(&copy, self.node(host).snapshot()).expect("a file");
         for suffix in [".tags", ".keys"] {
             // Either file may not exist.
             let _ = fs::remove_file(with_suffix(&copy, suffix));
             let _ = fs::hard_link(with_suffix(&state, suffix), with_suffix(&copy, suffix));
         }
-        let (settings, now) = (Settings { state: Some(copy), ..settings }, self.now());
+        let (settings, now) = (Settings { state: StatePath::At(copy), ..settings }, self.now());
         let (process, mut talk) =
             Process::start(settings, &addr(0, host), [0; 32], now).map_err(|why| why.to_string())?;
         process.run_checks(&Lent { talk: RefCell::new(&mut talk), now }, self.hosts[host].is_healthy);

@@ -15,7 +15,7 @@ use swim_trace::InitialState;
 use super::Pace;
 use crate::adapter::NodeAccess;
 use crate::clock::Clock;
-use crate::config::{Rule, Settings};
+use crate::config::{Rule, Settings, keyring};
 use crate::departures::Departures;
 use crate::handlers::{member_line, merge_updates};
 use crate::overrides::Overrides;
@@ -122,7 +122,7 @@ impl Process {
 
     pub(super) fn reload(&mut self, node: &Lent<'_>, settings: Settings) -> Result<(), Problem> {
         reload::check(&self.settings, &settings)?;
-        reload::apply(node, &self.overrides, &settings)?;
+        reload::apply(node, &self.overrides, &settings, keyring(&settings, node.now)?)?;
         self.settings = settings;
         Ok(())
     }

@@ -160,6 +160,11 @@ pub(crate) fn read(file: &Path) -> io::Result<Vec<u8>> {
 
 /// Reads a text file, and decodes it.
 pub(crate) fn read_text(file: impl AsRef<Path>) -> io::Result<String> {
+    // Far more than any scenario, table or key.
+    const TEXT_MAX: u64 = 64 << 20;
+    if fs::metadata(&file)?.len() > TEXT_MAX {
+        return Err(io::Error::other(format!("it exceeds {} MiB, the limit for a text", TEXT_MAX >> 20)));
+    }
     let text = decode(&read(file.as_ref())?);
     text.ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, "not a UTF-8 text: save it as UTF-8"))
 }

@@ -55,7 +55,7 @@ pub(crate) fn trials() -> Vec<Trial> {
 /// A node that takes commands over TCP.
 fn node(name: &str, more: &str) -> (Swim, String) {
     let rpc = free_addr().to_string();
-    (Swim::node(name, &format!("--plain {PATIENT} --rpc {rpc} {more}")), rpc)
+    (Swim::node(name, &format!("--plain {PATIENT} --rpc {rpc} --rpc-auth-file none {more}")), rpc)
 }
 
 /// Runs `serf` with these arguments, and returns what it prints.
@@ -104,7 +104,7 @@ impl OpenQuery {
 fn every_command_of_serf_works_on_a_node() {
     let rpc = free_addr().to_string();
     // A late response to a probe would raise the health score.
-    let own = format!("--plain {PATIENT} --health-max 0 --set role=web --rpc {rpc}");
+    let own = format!("--plain {PATIENT} --health-max 0 --set role=web --rpc {rpc} --rpc-auth-file none");
     let [alice, mut bob] = Swim::cluster([("alice", &own), ("bob", &format!("--plain {PATIENT}"))]);
     let bob_at = bob.addr().to_string();
     let commands: [(&str, &[&str]); 14] = [
@@ -183,8 +183,10 @@ fn serf_changes_the_key_of_a_cluster() {
     let file = scratch.file("key", &format!("aes-256-gcm:{:064}", 1));
     let new = "ABEiM0RVZneImaq7zN3u/wARIjNEVWZ3iJmqu8zd7v8=";
     let (key, rpc) = (format!("--key-file {file} {PATIENT}"), rpc.to_string());
-    let [alice, mut bob] =
-        Swim::cluster([("alice", &format!("{key} --rpc {rpc}")), ("bob", &format!("{key} --rpc off"))]);
+    let [alice, mut bob] = Swim::cluster([
+        ("alice", &format!("{key} --rpc {rpc} --rpc-auth-file none")),
+        ("bob", &format!("{key} --rpc off")),
+    ]);
     let (code, text) = serf(&rpc, "keys -install=MDEyMzQ1Njc4OWFiY2RlZg==");
     assert!(code == 1 && text.contains("this key has 16 bytes"), "{text}");
     for change in ["install", "use", "remove"] {
@@ -199,7 +201,7 @@ fn serf_changes_the_key_of_a_cluster() {
 /// `serf` dials 127.0.0.1, but `localhost` may also be `::1`.
 fn serf_finds_a_node_that_listens_at_localhost() {
     let port = free_addr().port();
-    let mut alice = Swim::node("alice", &format!("--plain --rpc localhost:{port}"));
+    let mut alice = Swim::node("alice", &format!("--plain --rpc localhost:{port} --rpc-auth-file none"));
     alice.addr();
     let (code, text) = serf(&format!("127.0.0.1:{port}"), "members");
     assert!(code == 0 && text.contains("alice"), "{text}");

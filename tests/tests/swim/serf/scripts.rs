@@ -38,7 +38,7 @@ pub(crate) fn start(is_serf: bool, name: &str, [bind, join]: [&str; 2], on: &[&s
         return (Member::Serf(Agent::start(args)), rpc);
     }
     let mut args = vec!["run", "--plain", "--set", "role=db", "--name", name, "--bind", bind, "--rpc", &rpc];
-    args.extend(PATIENT.split(' '));
+    args.extend(PATIENT.split(' ').chain(["--rpc-auth-file", "none"]));
     args.extend(["--join", join].into_iter().filter(|_| !join.is_empty()));
     args.extend(on.iter().flat_map(|on| ["--on", on]));
     (Member::Swim(Swim::start(args)), rpc)
