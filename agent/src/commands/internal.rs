@@ -68,7 +68,7 @@ pub(super) fn responses(node: &mut Connection) -> Result<Responses, Problem> {
         match &record {
             Record::Response { from, .. } => responses.all.push((from.clone(), record)),
             Record::Failed { from, why } => {
-                responses.doubts.push(format!("{}: {}", printable(from), printable(why)))
+                responses.doubts.push(format!("{}: {}", printable(from), printable(why)));
             }
             Record::Done => return Ok(responses),
             _ => {}
