@@ -55,7 +55,8 @@ pub(crate) fn trials() -> Vec<Trial> {
 /// A node that takes commands over TCP.
 fn node(name: &str, more: &str) -> (Swim, String) {
     let rpc = free_addr().to_string();
-    (Swim::node(name, &format!("--plain {PATIENT} --rpc {rpc} --rpc-auth-file none {more}")), rpc)
+    let auth = if more.contains("--rpc-auth-file") { "" } else { "--rpc-auth-file none" };
+    (Swim::node(name, &format!("--plain {PATIENT} --rpc {rpc} {auth} {more}")), rpc)
 }
 
 /// Runs `serf` with these arguments, and returns what it prints.
