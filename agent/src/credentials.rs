@@ -1,9 +1,9 @@
 //! Credentials in files, which an operator creates and copies between hosts: keys, identities and bans. `swim keygen`
 //! creates keys and identities.
 //!
-//! A key file contains 64 hexadecimal digits and a newline, with the name of the suite and a colon in front unless it
-//! is the default: `chacha20-poly1305:0123…`. White space, quotes and byte order marks are ignored. Keys of Serf are
-//! read, too.
+//! A key file contains 64 hexadecimal digits and a newline, with the name of the suite and a colon in front:
+//! `aes-256-gcm:0123…`. Digits alone mean that suite. White space, quotes and byte order marks are ignored. Keys of Serf
+//! are read, too.
 
 use std::fs;
 use std::io;
@@ -12,14 +12,15 @@ use std::str::FromStr;
 
 use base64ct::{Base64, Encoding};
 use clap::Args;
-use swim_core::{Ban, Identity, InvalidDocument, InvalidKey, Key, Keyring, Name, OperatorKey, Suite};
+use swim_core::{
+    Ban, BanOutcome, Identity, InvalidDocument, InvalidKey, Key, Keyring, Name, OperatorKey, Suite,
+};
 use swim_driver::internal::{parse_key, short_key_len};
 use zeroize::Zeroizing;
 
 use crate::clock::{self, show_date};
-use crate::files::{self, cannot_read, read_error, shown, write_new};
-use crate::problem::{Problem, StandardOutput, inform, warn};
-use crate::system;
+use crate::files::{self, cannot_read, read_error, shown, warn_if_readable, write_new};
+use crate::problem::{Problem, StandardOutput, inform};
 use crate::text::printable;
 
 /// Maximum size of a file, including comments.
@@ -69,6 +70,24 @@ pub(crate) fn read_bans(paths: &[PathBuf]) -> Result<Vec<Ban>, Problem> {
         }
     }
     Ok(bans)
+}
+
+/// Rejects bans that a node with this keyring would ignore.
+pub(crate) fn check_bans(keyring: &Keyring, bans: &[Ban]) -> Result<(), Problem> {
+    let mut keyring = keyring.clone();
+    for ban in bans {
+        let why = match keyring.ban(ban) {
+            BanOutcome::Untrusted => {
+                "this node has no identity that the same operator has signed; set identity, or remove the ban"
+            }
+            BanOutcome::Full => {
+                "a cluster has at most 256 bans; create a new operator's key, and sign new identities with it"
+            }
+            _ => continue,
+        };
+        return Err(Problem::usage(format!("bans: cannot ban {}: {why}", printable(ban.name().as_str()))));
+    }
+    Ok(())
 }
 
 fn files_in(folder: &Path) -> io::Result<Vec<PathBuf>> {
@@ -123,10 +142,7 @@ fn read_secret_document<T: FromStr<Err = InvalidDocument>>(
     kind: &DocumentKind,
 ) -> Result<T, Problem> {
     let document = read_document(file, kind)?;
-    if let Some(remedy) = fs::metadata(file).ok().and_then(|found| system::permissions_fix(file, &found)) {
-        let (name, file) = (kind.name, file.display());
-        warn(&format!("other users can read the {name} in {file}. To prevent this: {remedy}"));
-    }
+    warn_if_readable(file, kind.name);
     Ok(document)
 }
 
@@ -152,7 +168,7 @@ fn read_document<T: FromStr<Err = InvalidDocument>>(file: &Path, kind: &Document
 pub(crate) struct KeygenArgs {
     /// Output file, readable only by you (on Windows, by those who can read its folder); standard output if not given
     pub(crate) file: Option<PathBuf>,
-    /// Protection of frames: hmac-sha256 authenticates them, chacha20-poly1305 and aes-256-gcm also encrypt them
+    /// Protection of frames: aes-256-gcm and chacha20-poly1305 authenticate and encrypt them, hmac-sha256 only authenticates
     #[arg(long, value_name = "SUITE", default_value_t = Suite::default(), value_parser = parse_suite)]
     pub(crate) suite: Suite,
     /// Create the key with which an operator signs identities and bans; keep it off the hosts of the cluster
@@ -215,7 +231,7 @@ pub(crate) fn inform_unless_encrypting(suite: Suite) {
     if suite == Suite::HmacSha256 {
         inform(
             "this key only authenticates, so others on the network can read the traffic. Create one that also encrypts \
-             with: swim keygen --suite aes-256-gcm FILE",
+             with: swim keygen FILE",
         );
     }
 }
@@ -229,8 +245,7 @@ const KEY_FILE_MAX: usize = 1_024;
 /// Text with at least this many hexadecimal digits is probably a key, or most of one, and not the name of a file.
 const KEY_LIKE_DIGITS: usize = 48;
 
-const KEY_REMEDY: &str =
-    "Copy the file from another node, or create the first one with: swim keygen --suite aes-256-gcm FILE";
+const KEY_REMEDY: &str = "Copy the file from another node, or create the first one with: swim keygen FILE";
 
 /// A new key that has not been written yet. Its memory is overwritten on drop.
 pub(crate) struct Secret {
@@ -246,10 +261,8 @@ impl Secret {
     /// Returns the content of a key file.
     pub(crate) fn to_text(&self) -> Zeroizing<String> {
         let mut text = Zeroizing::new(String::with_capacity(FILE_MAX));
-        if self.suite != Suite::default() {
-            text.push_str(self.suite.as_str());
-            text.push(':');
-        }
+        text.push_str(self.suite.as_str());
+        text.push(':');
         for byte in self.bytes.iter() {
             for digit in [byte >> 4, byte & 15] {
                 text.extend(char::from_digit(digit.into(), 16));
@@ -287,9 +300,7 @@ pub(crate) fn read_key_file(file: &Path) -> Result<Key, Problem> {
         }
     })?;
     let key = parse_key(&text).map_err(|error| malformed(&explain_key(&text, error)))?;
-    if let Some(remedy) = fs::metadata(file).ok().and_then(|found| system::permissions_fix(file, &found)) {
-        warn(&format!("other users can read the key in {}. To prevent this: {remedy}", file.display()));
-    }
+    warn_if_readable(file, "key");
     Ok(key)
 }
 
@@ -305,9 +316,9 @@ fn explain_key(text: &str, error: InvalidKey) -> String {
 /// Parses a key, or explains why the text is not a key.
 pub(crate) fn read_key(text: &str) -> Result<Key, String> {
     match short_key_len(text) {
-        Some(len) => Err(format!(
-            "this key has {len} bytes, but swim needs 32; create one with: swim keygen --suite aes-256-gcm"
-        )),
+        Some(len) => {
+            Err(format!("this key has {len} bytes, but swim needs 32; create one with: swim keygen"))
+        }
         None => parse_key(text).map_err(|error| explain_key(text, error)),
     }
 }
@@ -371,6 +382,20 @@ mod tests {
     }
 
     #[test]
+    fn a_ban_beyond_the_limit_or_of_another_operator_is_refused() {
+        let (operator, name) = (OperatorKey::new([1; 32], 0), |name: &str| Name::new(name).expect("a name"));
+        let mut keyring = Keyring::sealed(Key::from_bytes([7; 32]));
+        keyring.set_identity(operator.identity(name("alice"), [2; 32], 1), true).expect("it has a key");
+        let bans: Vec<_> = (1..=257).map(|number| operator.ban(name(&format!("m{number}")), 2)).collect();
+        let refusal = |keyring, bans: &[Ban]| check_bans(keyring, bans).expect_err("a refusal").to_string();
+        // The error names the first ban that does not fit.
+        assert!(refusal(&keyring, &bans).contains("cannot ban m257: a cluster has at most 256"));
+        assert!(check_bans(&keyring, &bans[..1]).is_ok());
+        let foreign = OperatorKey::new([3; 32], 0).ban(name("bob"), 2);
+        assert!(refusal(&keyring, &[foreign]).contains("the same operator"));
+    }
+
+    #[test]
     fn a_name_that_does_not_fit_a_line_is_rejected() {
         for name in ["db 1", "größe", "a=b", "#1", "\"a\""] {
             let name = parse_name(name).expect(name);
@@ -406,7 +431,7 @@ mod tests {
             format!("\"{digits}\"\n"),
             format!("'{digits}'"),
             format!("{head}\n{tail}\n"),
-            format!("hmac-sha256: {upper}"),
+            format!("aes-256-gcm: {upper}"),
             format!("“{digits}”"),
             format!("Key of the cluster\n\n{digits}\n"),
         ];

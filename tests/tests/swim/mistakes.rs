@@ -187,7 +187,7 @@ mistakes! { option;
         "--dns: 'localhost': expected IP:PORT, such as 127.0.0.53:53";
     no_key_file_there: "--key-file DIR/nothing" => USAGE,
         "cannot read the key file DIR/nothing: no such file. Copy the file from another node, or create the first \
-         one with: swim keygen --suite aes-256-gcm FILE";
+         one with: swim keygen FILE";
     a_key_file_that_is_a_folder: "--key-file DIR" => USAGE,
         "cannot read the key file DIR: it is a directory: give the path of a file";
     the_same_key_twice: "--key-file DIR/key --key-file DIR/key" => USAGE,
@@ -199,7 +199,7 @@ mistakes! { option;
     plain_frames_for_years: "--key-file DIR/key --plain-frames accept --plain-until 2999-01-01T00:00:00Z" => USAGE,
         "plain_until is more than 30 days away; choose an earlier time";
     a_moment_that_is_none: "--plain-until tomorrow" => USAGE,
-        "--plain-until: 'tomorrow': expected a time in UTC, such as 2030-01-31T12:00:00Z";
+        "--plain-until: 'tomorrow': expected a date and a time, such as 2030-01-31T12:00:00Z";
     a_state_below_a_file: "--state DIR/key/state" => FAILED,
         "cannot write the state to DIR/key/state: a component of the path is not a directory: choose another path";
     a_state_that_is_a_folder: "--state DIR" => FAILED,
@@ -234,8 +234,7 @@ fn refused_key(content: &str, why: &str) {
     scratch.key("key");
     let key = scratch.file("key", content);
     let ended = Swim::run(["run", "--name", "alice", "--bind", "127.0.0.1:0", "--key-file", &key]);
-    let advice =
-        "Copy the file from another node, or create the first one with: swim keygen --suite aes-256-gcm FILE";
+    let advice = "Copy the file from another node, or create the first one with: swim keygen FILE";
     let line = format!("error: {key} is not a key file: {why}. {advice}");
     assert_eq!((ended.code(), ended.stderr), (Some(USAGE), line));
 }
