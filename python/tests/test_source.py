@@ -15,6 +15,7 @@ DOCUMENTED = {
     *("__class__", "__float__", "__getattribute__", "__setattr__", "__traceback__", "__context__"),
     *("__annotations__", "__code__", "__qualname__", "__future__", "__main__", "__members__"),
     *("__orig_bases__", "__parameters__", "__required_keys__", "__supertype__", "__value__"),  # typing
+    *("__default__", "__extra_items__"),  # typing
     *("__bases__", "__eq__", "__getstate__", "__post_init__", "__set__"),
     *("__metadata__", "__module__", "__mro__", "__subclasses__", "__wrapped__", "__aexit__"),
     *("__get_pydantic_core_schema__", "__pydantic_complete__", "__pydantic_decorators__"),  # pydantic's `BaseModel`

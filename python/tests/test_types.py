@@ -481,28 +481,18 @@ def test_a_damaged_list_of_unset_fields_is_an_error():
         topic.decode_question(is_json, body[:-41] + b"\n")
 
 
-@pytest.mark.parametrize(
-    ("alias", "given", "expected"),
-    [
-        ("b", {"b": date(2026, 1, 7)}, "2026-01-07"),
-        (pydantic.AliasPath("b", 0), {"b": [date(2026, 1, 7)]}, "2026-01-07"),
-        (pydantic.AliasPath("b", 0), {"a": date(2026, 1, 7), "b": "text"}, "2026-01-07"),
-        (pydantic.AliasChoices("a", "b"), {"a": iter([1, 2]), "b": 3}, [1, 2]),
-    ],
-    ids=["copy", "part", "no such part", "own name first"],
-)
-def test_a_field_that_gets_its_own_value_arrives_although_its_alias_names_another(alias, given, expected):
+def test_a_field_that_prefers_its_own_name_arrives_although_its_alias_names_another():
     class Record(pydantic.BaseModel, populate_by_name=True):
-        a: Any = pydantic.Field(validation_alias=alias)
+        a: Any = pydantic.Field(validation_alias=pydantic.AliasChoices("a", "b"))
         b: Any
 
     topic = swim.Topic("t", Record)
-    assert topic.decode_question(*topic.encode(Record(**given))).a == expected
+    assert topic.decode_question(*topic.encode(Record(a=iter([1, 2]), b=3))).a == [1, 2]
 
 
-def test_a_field_that_keeps_the_raw_input_of_another_arrives():
+def test_a_field_that_keeps_the_raw_input_of_another_arrives_unchecked():
     record = pydantic.create_model("Record", raw=(Any, pydantic.Field(validation_alias="ids")), ids=(list[int], ...))
-    topic = swim.Topic("t", record)
+    topic = swim.Topic("t", record, checked=False)
     assert topic.decode_question(*topic.encode(record(ids=(1, 2)))).raw == [1, 2]
 
 
@@ -593,16 +583,11 @@ def models(draw):
     model = pydantic.create_model("Model", __config__=draw(options(CONFIGS)), **fields)
     given = draw(st.fixed_dictionaries({}, optional={"a": ones, "b": others}))
     field = model.model_fields["a"]
-    # The check "can miss other changes in aliased `Any` fields", because they look like conversions to JSON types.
-    if one is Any and field.validation_alias:
-        reject()
     # With different read and write aliases, a field arrives "as its default", which is equal but unset.
     has_two_names = model.model_config.get("serialize_by_alias") and field.serialization_alias != field.validation_alias
     if has_two_names and "a" in given and given["a"] == field.default:
         reject()
     try:
-        # A known issue: "Receivers refuse a model with an invalid default".
-        model.model_validate({name: field[1] for name, field in fields.items()} | given, by_alias=False, by_name=True)
         return model, model.model_validate(given, by_alias=False, by_name=True)
     except pydantic.ValidationError:
         reject()
@@ -637,9 +622,10 @@ def test_with_any_options_of_its_library_a_value_arrives_equal_or_is_refused(pai
         topic = swim.Topic("t", kind)
         try:
             message = topic.encode(value)
-        except ValueError:
-            # "The check always finds secrets", even one that its alias would restore from an equal field.
-            assert "SecretStr" in repr(value) or not is_restored_by_its_library(value)
+        except ValueError as error:
+            is_misread = "`Any`" in str(error)
+            # Secrets and misread `Any` fields are refused even if their alias would restore them from an equal field.
+            assert "SecretStr" in repr(value) or is_misread or not is_restored_by_its_library(value)
             outcomes["refused"] += 1
             return
         received = topic.decode_question(*message)

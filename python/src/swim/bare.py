@@ -30,6 +30,14 @@ def convert(made: Any, fields: dict[str, Any], kinds: dict[str, Any], model: Any
     return converted
 
 
+def accepts(model: Any, name: str, value: Any) -> bool:
+    """Return whether the type and the constraints of a model's field accept a value as it is."""
+    with suppress(Exception):  # of any kind, because the validators of inner classes run
+        bare = _bare_model(model, (name,), model)
+        return bool(getattr(libraries.read({name: value}, bare), name) == value)
+    return False
+
+
 def _convert(made: Any, fields: dict[str, Any], kinds: dict[str, Any], model: Any, round_trip: bool) -> dict[str, Any]:
     if model is None and not libraries.is_pydantic_dataclass(made):
         converted = {}

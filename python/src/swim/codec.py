@@ -5,14 +5,14 @@ and compares (`difference`), except for the changes of the program's own code (`
 a comparison cannot show.
 
 Decoding takes several times as long, and runs the validators on the sender. It is needed for unions of non-JSON types,
-recursive types, msgspec structs, and models with `bytes`, dataclasses or unusual options. A value with the program's
-own code is sent even if its type cannot read it, because the receiver may have another type.
+recursive types, msgspec structs, and models with `bytes`, dataclasses or unusual options.
 """
 
 from contextlib import suppress
+from functools import cached_property
 from typing import Any
 
-from swim import losses, typed, unset, values
+from swim import aliases, losses, typed, unset, values
 from swim.difference import ITERATOR, Comparison
 from swim.exact import Check, exact_check
 from swim.hints import BYTES, is_own, name_of, split, walk
@@ -49,6 +49,8 @@ class Codec:
             raise
         if is_json and not self._has_own_write and losses.may_have_secret(body):
             self._refuse_if(losses.find_secret(value, body, lambda written: self._read(written, self._kind)))
+        if self._compares and self._has_models and self._misread_field:
+            raise self._difference(self._misread_field)
         if not self._is_exact([value]):
             self._refuse_if(losses.find(value, is_json, body, lambda written: self._read(written, self._kind)))
             if self._compares:
@@ -63,6 +65,13 @@ class Codec:
         if is_json and self._has_models:
             unset.restore(value, body)
         return value
+
+    @cached_property
+    def _misread_field(self) -> str | None:
+        """Not before the first value, when all classes are defined."""
+        with suppress(NameError):
+            return aliases.find_misread(self._kind)
+        return None
 
     def _checked(self, value: Any, is_json: bool, body: bytes) -> tuple[bool, bytes]:
         """Return an encoding of a value that arrives equal, or else with only the changes that the program makes."""
@@ -84,10 +93,7 @@ class Codec:
             lenient = Comparison(allows_iterators=True, trusts_own_code=True, round_trip=round_trip)
             if (problem := self._problem(value, arrived, lenient)) is None:
                 return is_json, body
-        # The program's serializer may write for another type than its own.
-        if not readable and losses.has_own_code(value):
-            return is_json, body
-        raise ValueError(f"{self._refusal(problem)}; `checked=False` on the topic sends it anyway")
+        raise self._difference(problem)
 
     def _with_round_trip(self, value: Any) -> tuple[bool, bytes] | None:
         """Use pydantic's `round_trip`. It is not the default, because it omits computed fields, which others read."""
@@ -110,6 +116,9 @@ class Codec:
     def _refuse_if(self, problem: str | None) -> None:
         if problem is not None:
             raise self._refusal(problem)
+
+    def _difference(self, problem: str) -> ValueError:
+        return ValueError(f"{self._refusal(problem)}; `checked=False` on the topic sends it anyway")
 
     def _refusal(self, problem: str) -> ValueError:
         return ValueError(

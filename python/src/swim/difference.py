@@ -15,7 +15,7 @@ from decimal import Decimal
 from typing import Any, Literal
 
 from swim import bare, libraries, own_code, typed
-from swim.hints import BYTES, JSON, fields_of, is_own, is_typed_dict, split, variants
+from swim.hints import BYTES, JSON, fields_of, has_extra_items, is_own, is_typed_dict, split, variants
 
 ITERATOR = "an iterator cannot be written twice"
 
@@ -216,7 +216,8 @@ def _mapping_parts(sent: Any, arrived: Any, kinds: list[Any], path: str) -> Iter
     kinds = [kind for kind in kinds if kind is object or _is_instance(arrived, kind)]
     records = [_hints(kind) for kind in kinds if is_typed_dict(split(kind)[1])]
     others = [split(kind)[2] for kind in kinds if not is_typed_dict(split(kind)[1])]
-    if len(records) == 1 and not others:  # further keys are like the fields of a subclass
+    # Further keys are like the fields of a subclass, unless the type declares them.
+    if len(records) == 1 and not others and not has_extra_items(_class_of(kinds[0])):
         sent = {key: each for key, each in sent.items() if key in records[0] or key in arrived}
     if len(sent) != len(arrived):
         return None

@@ -16,7 +16,7 @@ from typing import Any, Literal
 from uuid import UUID
 
 from swim import libraries, own_code
-from swim.exact_models import is_exact_scalar, is_plain
+from swim.exact_models import doubtful_defaults, is_exact_scalar, is_plain
 from swim.hints import BYTES, JSON, NONE, SCALARS, UNIONS, fields_of, is_own, is_typed_dict, split, variants
 
 Check = Callable[[list[Any]], bool]
@@ -175,6 +175,8 @@ def _model_fields(made: Any, outer: tuple[Any, ...]) -> dict[str, Check] | None:
     if made in outer or not is_plain(made):
         return None
     checks = {name: _validated(kind, (*outer, made)) for name, kind in (libraries.fields_of(made) or {}).items()}
+    if doubtful := doubtful_defaults(made):
+        checks["model_fields_set"] = lambda values: all(map(doubtful.issubset, values))
     return {name: check for name, check in checks.items() if check is not _always}
 
 

@@ -8,7 +8,7 @@ from decimal import Decimal
 from typing import Any
 from uuid import UUID
 
-from swim import libraries, own_code
+from swim import bare, libraries, own_code
 from swim.hints import NONE
 
 _SCALARS = str, int, float, bool, NONE, date, timedelta, Decimal, UUID
@@ -44,6 +44,21 @@ def is_plain(model: Any) -> bool:
         if not all(map(_is_harmless, own_code.marks_of(field))):
             return False
     return True
+
+
+def doubtful_defaults(model: Any) -> set[str]:
+    """Return the fields whose default a receiver may refuse or change. It validates them, and the sender has not."""
+    fields = {name: each for name, each in model.model_fields.items() if not (each.is_required() or each.exclude)}
+    return {name for name, field in fields.items() if not _has_valid_default(model, name, field)}
+
+
+def _has_valid_default(model: Any, name: str, field: Any) -> bool:
+    if own_code.has_validator(model, name):  # which must not run here
+        return False
+    # A call of any other factory could have an effect. It is code of the program, whose result is trusted.
+    if field.default_factory not in (None, list, tuple, set, frozenset, dict, str):
+        return True
+    return bare.accepts(model, name, field.get_default(call_default_factory=True))
 
 
 def _is_harmless(mark: Any) -> bool:

@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from datetime import date, datetime, time
 from decimal import Decimal
 from functools import lru_cache
-from typing import Any, Literal, NewType, TypeVar, Union, get_args, get_origin, get_type_hints
+from typing import Any, Literal, Never, NewType, NoReturn, TypeVar, Union, get_args, get_origin, get_type_hints
 from uuid import UUID
 
 from swim import libraries
@@ -38,8 +38,10 @@ def split(kind: Any) -> tuple[Any, Any, tuple[Any, ...]]:
     """Return the type inside `Annotated`, `NewType`, aliases and qualifiers, with its class and its arguments."""
     if type(kind) is type:
         return kind, kind, ()
-    if kind is None or kind is Any or isinstance(kind, TypeVar):
+    if kind is None or kind is Any:
         return split(NONE if kind is None else object)
+    if isinstance(kind, TypeVar):
+        return split(_default_of(kind))
     if isinstance(kind, NewType):
         return split(kind.__supertype__)
     if get_origin(kind) in (typing.Annotated, typing.Required, typing.NotRequired, typing.Final):
@@ -47,6 +49,11 @@ def split(kind: Any) -> tuple[Any, Any, tuple[Any, ...]]:
     if type(kind).__name__ == "TypeAliasType":
         return split(kind.__value__)
     return kind, get_origin(kind) or kind, get_args(kind)
+
+
+def _default_of(variable: Any) -> Any:
+    """Return the type for which a type variable stands without an argument."""
+    return variable.__default__ if hasattr(variable, "has_default") and variable.has_default() else Any
 
 
 @lru_cache(maxsize=4096)
@@ -63,6 +70,17 @@ def is_own(made: Any) -> bool:
 def is_typed_dict(made: Any) -> bool:
     """Return whether a class is a `TypedDict`, also that of `typing_extensions`, which pydantic asks for."""
     return isinstance(made, type) and issubclass(made, dict) and hasattr(made, "__required_keys__")
+
+
+def has_extra_items(made: Any) -> bool:
+    """Return whether a typed dict, or one of its bases, declares a type for further keys."""
+    if not is_typed_dict(made):
+        return False
+    extra = getattr(made, "__extra_items__", None)
+    # The marker for the lack of the option differs between `typing` and the releases of `typing_extensions`.
+    if extra not in (None, Never, NoReturn) and "NoExtraItems" not in repr(extra):
+        return True
+    return any(has_extra_items(get_origin(base) or base) for base in getattr(made, "__orig_bases__", ()))
 
 
 def field_names(made: Any) -> list[str] | None:
@@ -98,7 +116,11 @@ def fields_of(kind: Any) -> dict[str, Any] | None:
     kind, made, of = split(kind)
     fields = _hints(made)
     if fields and (variables := getattr(made, "__parameters__", ())):
-        given = dict.fromkeys(variables, Any) | dict(zip(variables, of, strict=False))
+        given: dict[Any, Any] = {}
+        for index, variable in enumerate(variables):
+            # A default may name an earlier variable.
+            is_given = index < len(of) and of[index] is not _default_of(variable)
+            given[variable] = of[index] if is_given else _substitute(_default_of(variable), given)
         fields = {name: _substitute(each, given) for name, each in fields.items()}
     return fields
 

@@ -16,6 +16,7 @@ _MSGSPEC: dict[str, Any] = {"builtin_types": (bytes, bytearray, memoryview), "st
 class _Codec(NamedTuple):
     write: Callable[[Any, bool], Any]
     read: Callable[[Any], Any]
+    schema: Callable[[], Any] = lambda: None
 
 
 def check(kind: Any, name: str) -> None:
@@ -46,6 +47,13 @@ def read(value: Any, kind: Any) -> Any:
         return _codec(kind).read(value)
     except TypeError as error:
         raise ValueError(f"cannot read {kind}: {error}") from error
+
+
+def schema_of(kind: Any) -> Any:
+    """Return the core schema of a type that pydantic converts, and otherwise `None`."""
+    with suppress(TypeError):  # `read` reports it
+        return _codec(kind).schema()
+    return None
 
 
 def accelerated(kind: Any, write: Callable[..., Any], read: Callable[..., Any]) -> tuple[Any, Any] | None:
@@ -157,7 +165,13 @@ def _pydantic(kind: Any) -> _Codec:
         except pydantic.ValidationError:
             return adapter.validate_json(json.dumps(value), **by_name)  # strict types accept text only from JSON
 
-    return _Codec(lambda value, round_trip: adapter.dump_python(value, mode="json", round_trip=round_trip), read)
+    def schema() -> Any:
+        # Reading an item builds a schema that was deferred.
+        return dict(adapter.core_schema)
+
+    return _Codec(
+        lambda value, round_trip: adapter.dump_python(value, mode="json", round_trip=round_trip), read, schema
+    )
 
 
 def reads_by_name(model: Any) -> bool:

@@ -158,12 +158,6 @@ def _has_further_none(places: dict[str, list[Any]], sent: dict[str, list[Any]]) 
     return any(_count(parts, None) > _count(sent.get(place, []), None) for place, parts in places.items())
 
 
-def has_own_code(value: Any) -> bool:
-    """Return whether the class of any part of a value has code of the program."""
-    classes: set[Any] = {type(part) for part, _ in _parts(value, _children)}
-    return any(own_code.in_class(each) or own_code.in_fields(each) for each in classes)
-
-
 def _parts(value: Any, children: Callable[[Any], _Children], path: str = "value") -> Iterator[tuple[Any, str]]:
     """Yield a value and all those inside it, with their paths."""
     yield value, path

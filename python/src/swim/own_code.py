@@ -58,6 +58,14 @@ def in_fields(made: Any) -> frozenset[str]:
     )
 
 
+def has_validator(model: Any, name: str) -> bool:
+    """Return whether a field of a model has a validator of the program."""
+    decorators = model.__pydantic_decorators__
+    validators = [*decorators.field_validators.values(), *decorators.validators.values()]
+    marks = {type(mark).__name__ for mark in marks_of(model.model_fields[name]) if is_function(mark)}
+    return bool(marks.difference(_SERIALIZERS)) or any({name, "*"} & set(each.info.fields) for each in validators)
+
+
 @lru_cache(maxsize=4096)
 def has_serializer(model: Any) -> bool:
     """Return whether a model writes any of its fields itself."""

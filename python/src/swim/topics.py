@@ -6,7 +6,7 @@ from typing import Any, Generic, TypeVar, overload
 from swim.codec import Codec
 from swim.hints import name_of
 from swim.typed import Read, Write, read, write
-from swim.values import decode, encode
+from swim.values import decode, encode_untyped
 
 __all__ = ["Encoded", "Topic", "read", "topic_of", "write"]
 
@@ -151,8 +151,8 @@ class _Untyped(Topic[Any, Any]):
         self.name = name
         self._types = object, object
 
-    encode = staticmethod(encode)
-    encode_answer = staticmethod(encode)
+    encode = staticmethod(encode_untyped)
+    encode_answer = staticmethod(encode_untyped)
     decode_question = staticmethod(decode)
     decode_answer = staticmethod(decode)
 

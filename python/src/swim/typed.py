@@ -16,7 +16,7 @@ from contextlib import suppress
 from datetime import date, datetime, time
 from decimal import Decimal
 from functools import lru_cache
-from typing import Any, Literal, get_origin
+from typing import Any, Literal, TypeVar, get_origin
 from uuid import UUID
 
 from swim import libraries
@@ -28,6 +28,7 @@ from swim.hints import (
     UNIONS,
     field_names,
     fields_of,
+    has_extra_items,
     is_own,
     is_typed_dict,
     name_of,
@@ -47,7 +48,9 @@ def codec(kind: Any) -> tuple[Write, Read]:
     except NameError:  # a class that is defined later
         return write, read
     is_fast = not is_ambiguous and kind not in (object, NONE, None) and all(map(_is_fast, inside))
-    if is_fast and (fast := libraries.accelerated(kind, write, read)):
+    # msgspec ignores the default of a type variable.
+    is_generic = isinstance(kind, TypeVar) or any(getattr(each, "__parameters__", ()) for each in inside)
+    if is_fast and not is_generic and (fast := libraries.accelerated(kind, write, read)):
         return fast
     if any(bytes in _keys(each) for each in inside):  # which only msgspec writes
         raise TypeError(f"values of type {name_of(kind)} cannot be sent: the keys must be text or numbers")
@@ -194,6 +197,10 @@ def _check(kind: Any) -> bool:
         needed = [each for each in inspect.signature(made).parameters.values() if each.default is each.empty]
         if any(each.name not in (field_names(made) or ()) and not str(each).startswith("*") for each in needed):
             raise TypeError(f"values of type {name_of(kind)} cannot be sent: an argument of __init__ is not a field")
+    if has_extra_items(made):
+        raise TypeError(
+            f"values of type {name_of(kind)} cannot be sent: put its `extra_items` into a field with a dict"
+        )
     if keys := _keys(kind):
         if any(key in CONTAINERS or field_names(key) or hasattr(key, "model_dump") for key in keys):
             raise TypeError(f"values of type {name_of(kind)} cannot be sent: the keys must be text or numbers")
@@ -214,6 +221,7 @@ def _is_fast(kind: Any) -> bool:
     """Return whether msgspec converts a type in the same way."""
     kind, made, _ = split(kind)
     if is_own(made) and dataclasses.is_dataclass(made):
+        is_generic = hasattr(made, "__parameters__")  # also if only its base is
         is_usual = all(field.init and not field.name.startswith("_") for field in dataclasses.fields(made))
-        return is_usual and kind is made
+        return is_usual and not is_generic
     return made in (*SCALARS, *UNIONS, object) or CONTAINERS.get(made) is made or libraries.is_struct(made)

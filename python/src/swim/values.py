@@ -1,11 +1,14 @@
 """Encodes values as JSON, as bytes, or as JSON with bytes inside."""
 
 import json
+import re
 from collections.abc import Callable
 from typing import Any
 
 _write = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":")).encode
 _read = json.JSONDecoder().decode
+_CONVERTED_KEY = re.compile(rb'"(?:-?[0-9][-+.e0-9]*|true|false|null)":')
+"""What JSON makes of a key that is not text. Only a value with such a key needs a closer look."""
 
 PACKED = b"\xffswim\x01"
 """Prefix of JSON with bytes inside. UTF-8 never contains 0xFF, so programs that read only JSON reject it."""
@@ -25,6 +28,25 @@ def encode(value: Any) -> tuple[bool, bytes]:
             return True, packed
         kind = TypeError if isinstance(error, TypeError) else ValueError
         raise kind(f"{error}: send bytes or JSON types, such as dict, list, str and int") from error
+
+
+def encode_untyped(value: Any) -> tuple[bool, bytes]:
+    """Like `encode`, but raises `ValueError` for a key that is not text, which only a type could restore."""
+    is_json, body = encode(value)
+    pending = [value] if is_json and (body.startswith(PACKED) or _CONVERTED_KEY.search(body)) else []
+    while pending:
+        part = pending.pop()
+        if isinstance(part, dict):
+            for key in part:
+                if not isinstance(key, str):
+                    raise ValueError(
+                        f"the key {key!r:.40} would arrive as text: use `str(key)`, or a `swim.Topic` with a type such "
+                        "as `dict[int, str]`"
+                    )
+            pending += part.values()
+        elif isinstance(part, list | tuple):
+            pending += part
+    return is_json, body
 
 
 def _pack(value: Any) -> bytes | None:
