@@ -18,7 +18,6 @@ use adapter_std::{Member, MemberId, Name};
 use futures_core::Stream;
 use pyo3::exceptions::PyValueError;
 use pyo3::prelude::*;
-use pyo3::pybacked::PyBackedBytes;
 use swim_driver::Handle;
 use swim_driver::talk::{Incoming, Requests, Subscription};
 use swim_talk::internal::NAME_MAX;
@@ -113,7 +112,7 @@ impl Messages {
         py: Python<'_>,
         name: &str,
         is_json: bool,
-        body: PyBackedBytes,
+        body: &[u8],
         to: Option<Vec<String>>,
         owner: Option<&[u8]>,
         timeout: f64,
@@ -123,7 +122,7 @@ impl Messages {
         queue: (Option<u64>, bool, bool, bool),
         trace: Option<&str>,
     ) -> PyResult<Awaitable> {
-        let (topic, body) = (called(name, is_json)?, shared(body));
+        let (topic, body) = (called(name, is_json)?, copied(body));
         // The next owner is known only after a while.
         let ask = match keep_trying || idempotent && owner.is_some() {
             true => CallOptions::keep_trying(duration(timeout)?),
@@ -186,12 +185,12 @@ impl Messages {
         &self,
         name: &str,
         is_json: bool,
-        body: PyBackedBytes,
+        body: &[u8],
         to: Option<Vec<String>>,
         timeout: f64,
         trace: Option<&str>,
     ) -> PyResult<Source> {
-        let (topic, body) = (called(name, is_json)?, shared(body));
+        let (topic, body) = (called(name, is_json)?, copied(body));
         let ask = with_trace(options(timeout, false)?, trace)?;
         let handle = self.handle.get()?;
         let replies = match &to {
@@ -209,10 +208,10 @@ impl Messages {
         py: Python<'_>,
         name: &str,
         is_json: bool,
-        body: PyBackedBytes,
+        body: &[u8],
         to: Vec<String>,
     ) -> PyResult<usize> {
-        let (topic, body, dest) = (named(name, is_json)?, shared(body), dest_of(&to)?);
+        let (topic, body, dest) = (named(name, is_json)?, copied(body), dest_of(&to)?);
         let handle = self.handle.get()?;
         let mut sent = handle.tell(dest.dest(), &topic, &body);
         // A program produces long messages faster than any network carries them.
@@ -228,24 +227,24 @@ impl Messages {
         py: Python<'_>,
         name: &str,
         is_json: bool,
-        body: PyBackedBytes,
+        body: &[u8],
         to: Vec<String>,
     ) -> PyResult<Awaitable> {
         let (topic, handle) = (named(name, is_json)?, self.handle.get()?.clone());
-        let sent = handle.send(dest_of(&to)?.dest(), &topic, &shared(body));
+        let sent = handle.send(dest_of(&to)?.dest(), &topic, &copied(body));
         self.event_loop.wait(py, async move {
             let sent = sent.await;
             count_receivers(&handle, &topic, &to, sent)
         })
     }
 
-    fn publish(&self, py: Python<'_>, name: &str, is_json: bool, body: PyBackedBytes) -> PyResult<Awaitable> {
-        let published = self.handle.get()?.publish(&named(name, is_json)?, &shared(body));
+    fn publish(&self, py: Python<'_>, name: &str, is_json: bool, body: &[u8]) -> PyResult<Awaitable> {
+        let published = self.handle.get()?.publish(&named(name, is_json)?, &copied(body));
         self.event_loop.wait(py, async move { published.await.map_err(|error| send_error(&error)) })
     }
 
-    fn broadcast(&self, name: &str, is_json: bool, body: PyBackedBytes) -> PyResult<()> {
-        let sent = self.handle.get()?.broadcast(&named(name, is_json)?, &shared(body));
+    fn broadcast(&self, name: &str, is_json: bool, body: &[u8]) -> PyResult<()> {
+        let sent = self.handle.get()?.broadcast(&named(name, is_json)?, &copied(body));
         sent.map(drop).map_err(|error| send_error(&error))
     }
 
@@ -413,9 +412,10 @@ fn has_joined(handle: &Handle<Talk>) -> bool {
     matches!(handle.with_node(|node| node.join_status()), JoinStatus::First | JoinStatus::Joined)
 }
 
-/// Shares long bodies with Python, and copies short ones, which is faster.
-pub(crate) fn shared(body: PyBackedBytes) -> Bytes {
-    if body.len() < 1 << 16 { Bytes::copy_from_slice(&body) } else { Bytes::from_owner(body) }
+/// Copies a body. If it were shared with Python, the thread of the member would release it under a lock of `pyo3`, for which
+/// a process that is forked at that moment would wait forever.
+pub(crate) fn copied(body: &[u8]) -> Bytes {
+    Bytes::copy_from_slice(body)
 }
 
 /// Returns the members that subscribe to a topic, or serve it.
@@ -569,9 +569,9 @@ impl Request {
     }
 
     /// Sends one of several responses when the caller has read enough. Returns `False` if it no longer waits.
-    fn send(&self, py: Python<'_>, body: PyBackedBytes) -> PyResult<Awaitable> {
+    fn send(&self, py: Python<'_>, body: &[u8]) -> PyResult<Awaitable> {
         let answers = lock(self.incoming.get()?).as_deref().map(Incoming::answers);
-        let body = shared(body);
+        let body = copied(body);
         self.event_loop.wait(py, async move {
             let Some(mut answers) = answers else { return Ok(false) };
             match answers.send(&body).await {
@@ -592,8 +592,8 @@ impl Request {
         })
     }
 
-    fn answer(&self, body: PyBackedBytes) -> PyResult<()> {
-        self.answer_with(Ok(shared(body)))
+    fn answer(&self, body: &[u8]) -> PyResult<()> {
+        self.answer_with(Ok(copied(body)))
     }
 
     fn refuse(&self, message: &str, context: Vec<(String, String)>) -> PyResult<()> {

@@ -14,7 +14,7 @@ use crate::error::{register, store_error};
 use crate::event_loop::{Awaitable, EventLoop};
 use crate::fork::ForkGuard;
 use crate::member::{Octets, duration};
-use crate::messages::shared;
+use crate::messages::copied;
 use crate::stream::Source;
 
 /// The key-values of a member, and its copies of those of the others.
@@ -47,8 +47,8 @@ impl Store {
         }
         let write = remove.into_iter().fold(StoreWrite::new(), |write, key| write.remove(key));
         let write = values.into_iter().fold(write, |write, (key, value)| match time {
-            Some(time) => write.set_for(time, key, shared(value)),
-            None => write.set(key, shared(value)),
+            Some(time) => write.set_for(time, key, copied(&value)),
+            None => write.set(key, copied(&value)),
         });
         handle.store_with(StoreConfig::new(), write).map(drop).map_err(|error| store_error(&error))
     }

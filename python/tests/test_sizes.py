@@ -1,6 +1,7 @@
 """The guarantees of docs/messaging.md hold for values of each size."""
 
 import asyncio
+import os
 import signal
 import sys
 import threading
@@ -235,3 +236,14 @@ async def test_a_value_over_the_limit_of_either_side_is_reported_and_the_members
         for size in (2 * MIB, 1, 2 * MIB, MIB):
             await bob.publish("models", value(1, size))
         assert await read(stream, 2) == [("models", 1, 1, 1), ("models", 1, MIB, 1)]
+
+
+async def test_a_member_holds_no_object_of_python_that_its_thread_would_have_to_release(member):
+    # The release would take a lock, which a fork at that moment would leave locked in the child.
+    value = os.urandom(1 << 17)
+    async with member("alice") as alice:
+        inbox, references = alice.subscribe("long"), sys.getrefcount(value)
+        alice.tell("long", value, to="alice")
+        alice.store()["long"] = value
+        assert sys.getrefcount(value) == references
+        assert (await anext(inbox)).value == alice.store()["long"] == value
