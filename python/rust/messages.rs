@@ -14,7 +14,7 @@ use adapter_std::talk::{
     Bytes, CallError, CallErrorKind, CallOptions, Dest, FormatName as _, Json, OwnedDest, Postcard, Raw,
     Received, SubscribeOptions, Talk, Topic, TopicId, TypedCallEvent, WhenFull,
 };
-use adapter_std::{Member, MemberId, Name};
+use adapter_std::{Member, MemberId, Name, State};
 use futures_core::Stream;
 use pyo3::exceptions::PyValueError;
 use pyo3::prelude::*;
@@ -42,7 +42,7 @@ const INBOX_BYTES: usize = 128 << 20;
 /// Length above which a message is queued as a long one.
 const LONG: usize = 1 << 20;
 
-/// Maximum time for which `tell` of a long message waits for room.
+/// Maximum time for which `tell` waits for room, if it does.
 const ROOM_WAIT: Duration = Duration::from_secs(60);
 
 fn topic(name: &str, is_json: bool) -> Body {
@@ -211,14 +211,18 @@ impl Messages {
         body: &[u8],
         to: Vec<String>,
     ) -> PyResult<usize> {
-        let (topic, body, dest) = (named(name, is_json)?, copied(body), dest_of(&to)?);
-        let handle = self.handle.get()?;
-        let mut sent = handle.tell(dest.dest(), &topic, &body);
-        // A program produces long messages faster than any network carries them.
-        if body.len() > LONG && sent == Err(SendError::Full) {
-            sent = blocking::wait(py, handle.send(dest.dest(), &topic, &body), ROOM_WAIT)?.unwrap_or(sent);
+        let (handle, topic, body) = (self.handle.get()?, named(name, is_json)?, copied(body));
+        for (index, dest) in destinations(handle, &topic, &to)?.iter().enumerate() {
+            let mut sent = handle.tell(dest.dest(), &topic, &body);
+            // A program produces long messages faster than any network carries them. And `Full` would be wrong once a
+            // member has the message.
+            if sent == Err(SendError::Full) && (body.len() > LONG || index > 0) {
+                sent =
+                    blocking::wait(py, handle.send(dest.dest(), &topic, &body), ROOM_WAIT)?.unwrap_or(sent);
+            }
+            sent.map_err(|error| unsent(&error, &to, index > 0))?;
         }
-        count_receivers(handle, &topic, &to, sent)
+        Ok(known_receivers(handle, &topic, &ids(&to)?).len())
     }
 
     /// Like `tell`, but waits for the join, and while a receiver has no room.
@@ -231,10 +235,17 @@ impl Messages {
         to: Vec<String>,
     ) -> PyResult<Awaitable> {
         let (topic, handle) = (named(name, is_json)?, self.handle.get()?.clone());
-        let sent = handle.send(dest_of(&to)?.dest(), &topic, &copied(body));
+        let body = copied(body);
         self.event_loop.wait(py, async move {
-            let sent = sent.await;
-            count_receivers(&handle, &topic, &to, sent)
+            // The join tells which of the names are members. If it fails, the message waits or fails like any other.
+            if to.len() > 1 {
+                let _failed = handle.joined().await;
+            }
+            for (index, dest) in destinations(&handle, &topic, &to)?.into_iter().enumerate() {
+                let sent = handle.send(dest.dest(), &topic, &body);
+                sent.await.map_err(|error| unsent(&error, &to, index > 0))?;
+            }
+            Ok(known_receivers(&handle, &topic, &ids(&to)?).len())
         })
     }
 
@@ -310,28 +321,53 @@ impl Messages {
     }
 }
 
-/// Returns the destination of a message. One member gets it even if it is not known to subscribe, because it may have just
-/// begun, for example to receive a response.
-fn dest_of(names: &[String]) -> PyResult<OwnedDest> {
-    Ok(match names {
-        [one] => OwnedDest::One(id(one)?),
-        _ => OwnedDest::Where(among(names)),
-    })
+/// Returns the destinations of a message to members by name. Fails if one of several is not live.
+///
+/// The known subscribers come first and together, so that a full inbox refuses the message for all. A condition selects no
+/// other member, so each of those has its own destination: it may have just subscribed, for example to receive a response.
+fn destinations(handle: &Handle<Talk>, topic: &Body, names: &[String]) -> PyResult<Vec<OwnedDest>> {
+    if let [one] = names {
+        return Ok(vec![OwnedDest::One(id(one)?)]);
+    }
+    for name in names {
+        let member = id(name)?;
+        let may_be_live = handle.with(|talk, _| {
+            talk.is_joining()
+                || talk.node().member_by_id(member).is_some_and(|it| it.state() <= State::Suspect)
+        });
+        if !may_be_live {
+            return Err(send_error_to(&SendError::UnknownMember, name));
+        }
+    }
+    let members = ids(names)?;
+    let known = known_receivers(handle, topic, &members);
+    let mut destinations: Vec<_> = members.difference(&known).copied().map(OwnedDest::One).collect();
+    if !known.is_empty() {
+        let is_known = move |member: &Member<'_>| known.contains(&member.name().id());
+        destinations.insert(0, OwnedDest::Where(Arc::new(is_known)));
+    }
+    Ok(destinations)
 }
 
-/// Converts the result of a message to members by name: how many of them are known to receive its topic.
-fn count_receivers(
-    handle: &Handle<Talk>,
-    topic: &Body,
-    to: &[String],
-    sent: Result<usize, SendError>,
-) -> PyResult<usize> {
-    let [one] = to else { return sent.map_err(|error| send_error(&error)) };
-    sent.map_err(|error| send_error_to(&error, one))?;
-    let member = id(one)?;
-    Ok(handle
-        .with(|talk, now| !talk.is_joining() && talk.subscribers(now, topic.id()).contains(&member))
-        .into())
+/// Returns those of the members that are known to receive a topic. Before the join, none is.
+fn known_receivers(handle: &Handle<Talk>, topic: &Body, members: &BTreeSet<MemberId>) -> BTreeSet<MemberId> {
+    let all = handle
+        .with(|talk, now| if talk.is_joining() { Vec::new() } else { talk.subscribers(now, topic.id()) });
+    all.into_iter().filter(|member| members.contains(member)).collect()
+}
+
+/// Converts the error of a message to members by name.
+fn unsent(error: &SendError, to: &[String], is_partly_sent: bool) -> PyErr {
+    match to {
+        _ if is_partly_sent => exception(
+            "Unanswered",
+            &format!("only some of {to:?} get the message: {error}"),
+            true,
+            Vec::new(),
+        ),
+        [one] => send_error_to(error, one),
+        _ => send_error(error),
+    }
 }
 
 fn delivered(handle: &Handle<Talk>, is_json: bool, topic: String, received: Received<Bytes>) -> Delivered {
@@ -427,7 +463,11 @@ fn id(name: &str) -> PyResult<MemberId> {
     Ok(Name::new(name).map_err(|why| error(why.into()))?.id())
 }
 
-/// The member keeps the condition, so that it also applies to a message that waits for the join.
+fn ids(names: &[String]) -> PyResult<BTreeSet<MemberId>> {
+    names.iter().map(|name| id(name)).collect()
+}
+
+/// The member keeps the condition, so that it also applies to a call that waits for the join.
 fn among(names: &[String]) -> Arc<dyn Fn(&Member<'_>) -> bool + Send + Sync> {
     let names = names.to_vec();
     Arc::new(move |member| names.iter().any(|name| name == member.name().as_str()))

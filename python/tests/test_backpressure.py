@@ -112,7 +112,7 @@ async def test_sending_waits_for_the_join_and_names_an_unknown_member(member):
     async with member("alice") as alice:
         news = alice.subscribe("news")
         async with member("bob", alice) as bob:
-            assert await bob.send("news", 1, to=["alice", "carol"]) == 1
+            assert await bob.send("news", 1, to=["alice"]) == 1
             assert await bob.send("nothing", 2, to="alice") == 0
             with pytest.raises(swim.Unanswered, match='no live member "carol"'):
                 await bob.send("news", 3, to="carol")

@@ -25,8 +25,9 @@ async def test_what_a_member_does_before_its_join_waits_for_it(member):
         alice.serve("echo", lambda value: value)
         alice.store()["a"] = b"1"
         async with member("bob", alice) as bob:
+            own = bob.subscribe("news/many")
             bob.tell("news/one", 1, to="alice")
-            bob.tell("news/many", 2, to=["alice", "carol"])
+            bob.tell("news/many", 2, to=["alice", "bob"])
             bob.broadcast("news/all", 3)
             bob.store()["b"] = b"2"
             answers = bob.ask_many("echo", 4, to=["alice", "carol"], timeout=100)
@@ -39,6 +40,7 @@ async def test_what_a_member_does_before_its_join_waits_for_it(member):
             )
             assert results == [1, 6, 7, ["alice"], None]
             assert bob.store_of("alice") == {"a": b"1"}
+            assert (await anext(own)).value == 2
             assert [(answer.member, answer.value) async for answer in answers] == [("alice", 4), ("carol", None)]
         assert await bob.leave() is True
         assert alice.store_of("bob") == {"b": b"2"}

@@ -692,7 +692,8 @@ class Cluster(Running):
     async def send(self, topic: str | Topic[Q, Any], value: Q | None = None, *, to: Names) -> int:
         """Like `tell`, but waits for the join, and while a receiver has no room; see `subscribe`.
 
-        If the task is cancelled while it waits, no member gets the message.
+        If the task is cancelled while it waits, no member gets the message, unless it waits for one of several members
+        that is not known to subscribe.
         """
         topic, names = topic_of(topic), names_of(to)
         return await self._messages.send(topic.name, *self._encode(topic, value), names)

@@ -187,11 +187,14 @@ class Running:
     def tell(self, topic: str | Topic[Q, Any], value: Q | None = None, *, to: Names) -> int:
         """Send a message to members by name. Returns how many of them are known to subscribe to its topic.
 
-        Before the join none is known, and the message waits for it.
+        Each gets it even if it is not known to subscribe yet, and a flush fails if it does not. Before the join none is
+        known, and the message waits for it. Afterwards a name that is not a live member raises `swim.Unanswered`, and
+        no member gets the message.
 
         Raises `swim.Full` while a receiver's inbox or the send queue to it is full. No member gets the message then.
         `send` waits instead, so use it for many messages in a row. A value over 1 MiB first blocks this thread for up
-        to a minute, also if it runs an event loop.
+        to a minute, also if it runs an event loop. So does the full send queue to one of several members that is not
+        known to subscribe.
         """
         topic, names = topic_of(topic), names_of(to)
         return self._messages.tell(topic.name, *self._encode(topic, value), names)
