@@ -15,13 +15,17 @@ use pyo3::types::PyBytes;
 use swim_driver::{ChannelState, Handle, HostPort, Membership as _, needs_operator};
 use swim_talk::is_reserved;
 
-use crate::error::{error, register};
+use crate::blocking;
+use crate::error::{error, register, unanswered};
 use crate::event_loop::{Awaitable, EventLoop, Notifier};
 use crate::fork::{ForkGuard, register_member};
 use crate::locks::Locks;
-use crate::messages::Messages;
+use crate::messages::{Messages, has_joined};
 use crate::store::Store;
 use crate::stream::Source;
+
+/// Maximum time for which a read waits for the join. That ends after 4 s, unless a seed is in the middle of its response.
+const JOIN_WAIT: Duration = Duration::from_secs(10);
 
 /// A running member.
 #[pyclass(frozen, module = "swim._swim")]
@@ -259,6 +263,22 @@ impl Member {
     fn joined(&self, py: Python<'_>) -> PyResult<Awaitable> {
         let handle = self.handle.get()?.clone();
         self.event_loop.wait(py, async move { handle.joined().await.map_err(error) })
+    }
+
+    /// Like `joined`, but blocks this thread.
+    fn wait_for_join(&self, py: Python<'_>) -> PyResult<()> {
+        let handle = self.handle.get()?;
+        if has_joined(handle) {
+            return Ok(());
+        }
+        let joined = blocking::wait(py, handle.joined(), JOIN_WAIT)?;
+        joined.ok_or_else(|| unanswered("no seed has completed its response yet"))?.map_err(error)
+    }
+
+    /// Returns whether a value or a member that this one does not know really does not exist.
+    fn knows_cluster(&self) -> PyResult<bool> {
+        let handle = self.handle.get()?;
+        Ok(!handle.is_closed() && handle.contact().knows_cluster())
     }
 
     /// Returns whether this member reaches others, and if not, whether any may be running.

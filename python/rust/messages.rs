@@ -444,7 +444,7 @@ impl CallInfo {
     }
 }
 
-fn has_joined(handle: &Handle<Talk>) -> bool {
+pub(crate) fn has_joined(handle: &Handle<Talk>) -> bool {
     matches!(handle.with_node(|node| node.join_status()), JoinStatus::First | JoinStatus::Joined)
 }
 

@@ -3,13 +3,14 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use adapter_std::error::RegisterError;
+use adapter_std::error::{RegisterError, StoreError};
 use adapter_std::status::StoreStatus;
 use adapter_std::talk::{StoreChange, StoreConfig, StoreWrite, Talk};
 use pyo3::prelude::*;
 use pyo3::pybacked::PyBackedBytes;
 use swim_driver::Handle;
 
+use crate::blocking;
 use crate::error::{register, store_error};
 use crate::event_loop::{Awaitable, EventLoop};
 use crate::fork::ForkGuard;
@@ -111,6 +112,16 @@ impl Store {
             };
             ready.map(|()| true).map_err(|error| store_error(&error))
         })
+    }
+
+    /// Like `ready`, but blocks this thread. Returns `false` after `seconds`.
+    fn wait_until_ready(&self, py: Python<'_>, seconds: f64) -> PyResult<bool> {
+        match blocking::wait(py, self.handle.get()?.stores_ready(), duration(seconds)?)? {
+            // All other copies have arrived, and `status` tells which are refused.
+            Some(Ok(()) | Err(StoreError::Refused { .. })) => Ok(true),
+            Some(Err(error)) => Err(store_error(&error)),
+            None => Ok(false),
+        }
     }
 
     fn keys(&self, member: &str) -> PyResult<Vec<String>> {

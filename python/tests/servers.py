@@ -237,8 +237,7 @@ def test_a_flag_outlasts_all_members_and_the_first_request_of_a_worker_reads_it(
     seed.wait(FAR_AWAY)
 
     reader.start(reader.command("python prices"))
-    wait, read = SPANS["wait"], SPANS["read"]
-    reader.edit("web.py", "    try:", f"    {wait}\n    return 'mode ' + str({read})\n    try:")
+    reader.edit("web.py", "    try:", f"    return 'mode ' + str({SPANS['read']})\n    try:")
     reader.start(reader.command("gunicorn web"))
     [(command, _)] = reader.shown("curl .*tea")
 

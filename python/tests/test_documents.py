@@ -39,7 +39,7 @@ async def test_the_program_of_the_tutorial_finds_a_member_in_rust(key, rust_memb
             program = program.replace(there, here)
         async with process(sys.executable, "-c", program) as carol:
             printed = carol.address
-            while printed != "['alice', 'carol']":
+            while printed != "['alice', 'carol']":  # on a slow machine, the first attempt to join may fail
                 assert printed == "['carol']"
                 printed = await carol.read()
 

@@ -7,7 +7,7 @@ import os
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Generator, Iterable, Iterator, Sequence
 from concurrent.futures import Future
-from contextlib import AbstractAsyncContextManager, suppress
+from contextlib import AbstractAsyncContextManager, nullcontext, suppress
 from typing import Any, Literal, TypeVar, overload
 from weakref import WeakKeyDictionary, ref
 
@@ -296,8 +296,8 @@ class Cluster(Running):
             self._flush_time = time_left
 
     def watch(self) -> Stream[list[Member]]:
-        """Return a stream of the members: first the current ones, then again after each change."""
-        return Stream(self._member.watch(), lambda records: [streams.members(records)])
+        """Return a stream of the members: first those after the join, then again after each change."""
+        return self._watch(self._member.watch(), lambda records: [streams.members(records)])
 
     def watch_store(self, prefix: str = "") -> Stream[StoreChange]:
         """Return a stream of the changes of all keys that start with `prefix`, on all members, including this one.
@@ -308,11 +308,14 @@ class Cluster(Running):
 
     def watch_state(self, channel: str) -> Stream[str | None]:
         """Return a stream of the values of a state channel, beginning with the current one; `None` for a removal."""
-        return Stream(self._member.watch_state(channel), lambda write: [_decode_state(write[1])])
+        return self._watch(self._member.watch_state(channel), lambda write: [_decode_state(write[1])])
 
     def watch_states(self, prefix: str = "") -> Stream[tuple[str, str | None]]:
         """Return a stream of names and values of the channels that start with `prefix`; `None` for a removal."""
-        return Stream(self._member.watch_states(prefix), lambda write: [(write[0], _decode_state(write[1]))])
+        return self._watch(self._member.watch_states(prefix), lambda write: [(write[0], _decode_state(write[1]))])
+
+    def _watch(self, source: _swim.Source, convert: Callable[[Any], Iterable[T]]) -> Stream[T]:
+        return Stream(streams.AfterJoin(self._member, source), convert)
 
     def lock(self, name: str, *, timeout: float | None = None) -> AbstractAsyncContextManager[Lease]:
         """Hold a lock for a block: `async with cluster.lock("job") as lease`. It needs `lock_voters` of `swim.member`.
@@ -345,11 +348,12 @@ class Cluster(Running):
             if problem := self._member.join_problem():
                 text = f"no key-values have arrived after {timeout} s: {problem}"
                 raise Expired.received(text, False, ()) from None
-            behind = [member.name for member in self.members() if self.store_status(member.name) == "behind"]
+            store = self._member.store()
+            behind = [member.name for member in self._known_members() if store.status(member.name) == "behind"]
             raise TimeoutError(f"the key-values of {behind} have not arrived after {timeout} s") from None
 
     async def joined(self, count: int | None = 2, *, timeout: float | None = None) -> list[Member]:
-        """Wait until the cluster has `count` members, including this one. Raises `TimeoutError`.
+        """Wait for the join, and until the cluster has `count` members, including this one. Raises `TimeoutError`.
 
         `joined(None)` waits only for the join. It returns at once for the first member of a cluster, which has no
         `join`, and raises `swim.Unanswered` if no seed responds within 4 s. The member continues to try. After a
@@ -357,13 +361,18 @@ class Cluster(Running):
         """
         try:
             async with asyncio.timeout(timeout):
-                if count is None:
+                # With a count, it goes on waiting after a failed join.
+                with nullcontext() if count is None else suppress(Unanswered, RuntimeError):
                     await self._member.joined()
-                return await self._wait_until(self.members, count or 0)
+                return await self._wait_until(self._members_after_join, count or 1)
         except TimeoutError:
-            state = "not joined" if count is None else f"{len(self.members())} of {count} members are in the cluster"
+            known = len(self._known_members())
+            state = "not joined" if count is None else f"{known} of {count} members are in the cluster"
             cause = f" ({problem})" if (problem := self._member.join_problem()) else ""
             raise TimeoutError(f"{state} after {timeout} s: {JOIN_ADVICE}{cause}") from None
+
+    def _members_after_join(self) -> list[Member]:
+        return [] if self.contact() == "joining" else self._known_members()
 
     async def flush(self, *, timeout: float = SENDING_MAX) -> None:
         """Wait until all messages, responses, broadcasts and writes that this member has sent so far have arrived.
@@ -387,7 +396,7 @@ class Cluster(Running):
         return await self._until(lambda: self._messages.reading(name), count, timeout, read, self._topic_advice())
 
     def _topic_advice(self) -> str:
-        names = [repr(member.name) for member in self.members()]
+        names = [repr(member.name) for member in self._known_members()]
         present = ", ".join([*names[:9], "…"] if len(names) > 9 else names)
         return f"check the name of the topic, and the members of the cluster: {present}"
 
@@ -396,6 +405,9 @@ class Cluster(Running):
     ) -> list[T]:
         try:
             async with asyncio.timeout(timeout):
+                if count < 1:  # only a read
+                    await self._member.joined()
+                    return self._read(find)
                 return await self._wait_until(find, count)
         except TimeoutError:
             raise TimeoutError(f"{len(find())} of {count} {what} after {timeout} s: {advice}") from None

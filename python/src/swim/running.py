@@ -1,10 +1,11 @@
 """Functions of a running member that do not wait, for any thread."""
 
 import os
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Any, Literal, TypeVar, cast
 
 from swim import _swim, streams
+from swim.faults import Expired, Unanswered
 from swim.stores import Store
 from swim.streams import Member
 from swim.topics import Topic, topic_of
@@ -14,12 +15,23 @@ Names = str | Iterable[str]
 Key = str | os.PathLike[str] | bytes
 Contact = Literal["joining", "presumed_first", "first", "in_contact", "cut_off", "last", "ended"]
 Q = TypeVar("Q")
+T = TypeVar("T")
+
+COPIES_MAX = 4
+"""Seconds for which a read waits for the first copies of key-values, as long as for the join."""
 
 
 class Running:
-    """A running member. Its own registers, small values that all members can read, are available as items."""
+    """A running member. Its own registers, small values that all members can read, are available as items.
+
+    A read of the cluster, such as `members` or `state`, is true or raises `swim.Unanswered`. It blocks until the join,
+    and raises while that has failed. A member that cannot know the cluster, see `contact`, returns what it has learned,
+    and raises in place of an empty result.
+    """
 
     _max_value: int
+    _has_copies = False
+    """Set once the key-values have arrived that existed when the store was opened."""
 
     def __init__(self, name: str, started: _swim.Member) -> None:
         """Wrap a running member. Use `swim.member` instead."""
@@ -54,14 +66,29 @@ class Running:
 
     def __iter__(self) -> Iterator[str]:
         """Iterate over the names of the registers of this member."""
-        return (key for member in self.members() if member.name == self.name for key in member.registers)
+        return (key for member in self._known_members() if member.name == self.name for key in member.registers)
 
     def members(self) -> list[Member]:
         """Return the live members with their registers, including this one."""
+        return self._read(self._known_members)
+
+    def _known_members(self) -> list[Member]:
         return streams.members(self._member.members())
+
+    def _read(self, read: Callable[[], T]) -> T:
+        """Return an answer about the cluster, or raise `swim.Unanswered` if this member cannot give it."""
+        self._member.wait_for_join()
+        knows_cluster = self._member.knows_cluster()  # before the read, which may precede the first contact
+        answer = read()
+        if not knows_cluster and (answer is None or answer == [] or answer == {}):
+            causes = {"ended": "has left the cluster", "presumed_first": "has not reached its seeds or former peers"}
+            cause = causes.get(self.contact(), "is cut off from the others")
+            raise Unanswered.received(f"this member {cause}, so it cannot tell what does not exist", False, ())
+        return answer
 
     def failed(self) -> list[str]:
         """Return the names of the members that were declared dead, until they return or are forgotten."""
+        self._member.wait_for_join()  # the list is its own record, so it is true also when it is empty
         return sorted(self._member.failed())
 
     def contact(self) -> Contact:
@@ -88,6 +115,7 @@ class Running:
 
         If they are the majority, the fault is in the network.
         """
+        self._member.wait_for_join()
         return self._member.lossy_members()
 
     def metrics(self) -> str:
@@ -120,11 +148,12 @@ class Running:
 
     def states(self, prefix: str = "") -> dict[str, str]:
         """Return the state channels whose names start with `prefix`, sorted by name."""
-        return {channel: decode_register(value) for channel, value in self._member.states(prefix)}
+        states = self._read(lambda: self._member.states(prefix))
+        return {channel: decode_register(value) for channel, value in states}
 
     def state(self, channel: str) -> str | None:
-        """Return the value of a state channel. A member learns the channels when it joins."""
-        value = self._member.state(channel)
+        """Return the value of a state channel, or `None` if it has none. Raises `swim.Unanswered` if unknown."""
+        value = self._read(lambda: self._member.state(channel))
         return None if value is None else decode_register(value)
 
     def store(
@@ -147,9 +176,16 @@ class Running:
         return Store(store, self.name)
 
     def stores(self, prefix: str = "") -> dict[str, dict[str, bytes]]:
-        """Return the key-values whose keys start with `prefix`, of each member that has some."""
+        """Return the key-values whose keys start with `prefix`, of each member that has some. See `store_of`."""
         store = self._member.store()
-        return {owner: values for owner in store.owners() if (values := store.read(owner, prefix))}
+
+        def read() -> dict[str, dict[str, bytes]]:
+            live = [member.name for member in self._known_members()]
+            self._wait_for_copies(store, live)
+            owners = sorted({*live, *store.owners()})
+            return {owner: values for owner in owners if (values := self._copy(store, owner, prefix))}
+
+        return self._read(read)
 
     def store_status(self, member: str) -> str:
         """Return how current the copy of a member's key-values is.
@@ -157,22 +193,45 @@ class Running:
         For a live member: "current", "behind", "refused" if they exceed a limit, or "none". For one that has left or
         failed: "departed", or "gone" without a copy. Otherwise "unknown".
         """
-        return self._member.store().status(member)
+        store = self._member.store()
+        return self._read(lambda: store.status(member))
 
     def store_of(self, member: str, prefix: str = "") -> dict[str, bytes]:
         """Return the key-values of a member whose keys start with `prefix`.
 
-        This member copies the others' values from its first call of `store`, `store_of` or `watch_store`, so they are
-        missing for a moment then: see `stores_ready`. Those of a failed member stay.
+        This member copies the others' values from its first call of `store`, `store_of` or `watch_store`. A read blocks
+        for up to 4 s until the first copy has arrived, and then raises `swim.Expired`; `stores_ready` waits longer. It
+        raises `ValueError` if the values exceed a limit. Those of a failed member stay.
         """
-        return self._member.store().read(member, prefix)
+        store = self._member.store()
+
+        def read() -> dict[str, bytes]:
+            if store.status(member) not in ("current", "none"):
+                self._wait_for_copies(store, [member])
+            return self._copy(store, member, prefix)
+
+        return read() if member == self.name else self._read(read)
+
+    def _wait_for_copies(self, store: _swim.Store, owners: list[str]) -> None:
+        """Block until there is a copy of the values of these members. It need not have their latest changes."""
+        if not self._has_copies or any(store.status(owner) == "behind" and not store.len(owner) for owner in owners):
+            if not store.wait_until_ready(COPIES_MAX):
+                text = f"the key-values have not arrived after {COPIES_MAX} s: wait for them with `stores_ready`"
+                raise Expired.received(text, False, ())
+            self._has_copies = True
+
+    def _copy(self, store: _swim.Store, owner: str, prefix: str) -> dict[str, bytes]:
+        if store.status(owner) == "refused":
+            raise ValueError(f"the key-values of {owner!r} exceed a limit of this member: raise it with `store`")
+        return store.read(owner, prefix)
 
     def owners(self, topic: str | Topic[Any, Any], key: str | bytes, count: int = 1) -> list[str]:
         """Return the owner of a key among the members that serve a topic, followed by those that would own it next.
 
         All members return the same names, also in Rust. Replicas of a value should be stored on these members.
         """
-        return self._messages.owners(topic_of(topic).name, key_of(key), count)
+        name, encoded = topic_of(topic).name, key_of(key)
+        return self._read(lambda: self._messages.owners(name, encoded, count))
 
     def ban(self, file: str | os.PathLike[str]) -> None:
         """Ban a member, with a file written by `swim ban NAME --signed-by OPERATOR-KEY FILE`.

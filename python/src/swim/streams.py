@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Generic, NamedTuple, Protocol, Self
 
 from swim import _swim
+from swim.faults import Unanswered
 from swim.values import decode_register
 
 if TYPE_CHECKING:
@@ -67,6 +68,28 @@ class Stream(Generic[T]):
                 raise StopAsyncIteration
             self._ready.extend(self._convert(item))
         return self._ready.popleft()
+
+
+class AfterJoin:
+    """A watch that begins when the join has ended, so that its first item is not one from before."""
+
+    def __init__(self, member: _swim.Member, source: Source) -> None:
+        """Wrap a watch of this member."""
+        self._joining: _swim.Member | None = member
+        self._source = source
+
+    async def next(self) -> Any:
+        """Return the next item. A watch outlasts a failed join, because the member goes on trying."""
+        if self._joining is not None and self._joining.contact() == "joining":
+            with suppress(Unanswered, RuntimeError):  # the latter if the member ends, which ends the source, too
+                await self._joining.joined()
+        self._joining = None
+        return await self._source.next()
+
+    def close(self) -> None:
+        """End it."""
+        self._joining = None
+        self._source.close()
 
 
 class Unfit:
