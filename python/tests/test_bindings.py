@@ -65,8 +65,6 @@ def limit_of(cell):
             return "When `main` returns, `asyncio.run` cancels running handlers, and their callers get `swim.Refused`."
         case Cell("ending", "leave", "lock", "blocking"):
             return "A lock that a thread holds during the leave stays taken until its lease expires."
-        case Cell("history", "abandoned-leave"):
-            return "Exit does not wait for a cancelled `leave()`."
         case Cell("serving", "function", "cancellation"):
             return "Cancelling a call's task cancels its handler, but a function in a thread runs to its end."
         case Cell("stream", _, "two-waiters"):
@@ -190,7 +188,6 @@ class Play:
             await expect_leave(observer)
 
     async def end_after_history(self):
-        is_promised = not limit_of(self.cell)
         async with AsyncExitStack() as stack:
             receiver = await stack.enter_async_context(self.process(sys.executable, "-c", RECEIVER, self.key))
             receiver.process.send_signal(signal.SIGSTOP)
@@ -203,15 +200,13 @@ class Play:
             receiver.process.send_signal(signal.SIGSTOP)
             subject.command("end")
             assert await skip_warnings(subject, "ending", "refused") == "ending"
-            if is_promised:
-                await asyncio.sleep(0.5)  # a program that does not wait has exited by then
-                receiver.process.send_signal(signal.SIGCONT)
+            await asyncio.sleep(0.5)  # a program that does not wait has exited by then
+            receiver.process.send_signal(signal.SIGCONT)
             output = (await subject.process.stdout.read()).decode()
             assert await subject.process.wait() == 0, output
             await expect_leave(witness)
-            if is_promised:
-                await expect(receiver, "left")
-                await expect(receiver, str(list(range(10))))
+            await expect(receiver, "left")
+            await expect(receiver, str(list(range(10))))
 
     async def write(self):
         async with self.observer() as observer:

@@ -139,6 +139,10 @@ ENDINGS = {
     "leave of a cancelled task": f"{MAIN} {SEND}\n"
     " async def run():\n  try: await asyncio.Event().wait()\n  finally: await bob.leave()\n"
     " task = asyncio.create_task(run())\n await asyncio.sleep(0)\n task.cancel()\nasyncio.run(main())\nos._exit(0)",
+    "cancelled leave": f"{MAIN} {SEND}\n leave = asyncio.create_task(bob.leave())\n await asyncio.sleep(0)\n"
+    " leave.cancel()\n await asyncio.wait([leave])\nasyncio.run(main())\nos._exit(0)",
+    "cancelled leave, own loop": f"{MAIN} {SEND}\n leave = asyncio.create_task(bob.leave())\n await asyncio.sleep(0)\n"
+    " leave.cancel()\n await asyncio.wait([leave])\nasyncio.new_event_loop().run_until_complete(main())",
     "unfinished leave": f"{MAIN} {SEND}\n leave = asyncio.create_task(bob.leave())\n await asyncio.sleep(0)\n"
     "asyncio.new_event_loop().run_until_complete(main())",
     "blocking, in a function": f"def main():\n bob = swim.blocking.{START}\n {SEND}\nmain()",
@@ -173,7 +177,7 @@ async def start(leave_within):
     bob.tell("data", 1, to="alice")
 
 async def timeout():
-    await start(1000)
+    await start(1)
     with contextlib.suppress(TimeoutError):
         await asyncio.wait_for(bob.leave(), 0.1)
 

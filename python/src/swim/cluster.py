@@ -433,14 +433,14 @@ class Cluster(Running):
         `within` sets one deadline for requests and messages instead, and defaults to `leave_within` of `member`. Its
         last second is for announcing the leave, which can take up to 3 s if no member confirms it.
 
-        If the waiting task is cancelled, the leave continues, but the exit of the program no longer waits for it.
+        If the waiting task is cancelled, the leave continues, and the exit of the program waits for it.
 
         Returns whether all that this member has sent has arrived; otherwise it logs a warning. A further call returns
         the same, also after the block.
         """
         if self._process != os.getpid():  # a forked process has no member
             return False
-        return await self._begin_leave(within).wait()
+        return await asyncio.shield(self._begin_leave(within))
 
     def _begin_leave(self, within: float | None = None) -> Leave:
         if self._leaving is None:
@@ -471,11 +471,11 @@ class Cluster(Running):
                 _log.warning("%s", warning)
 
     def _deliver_at_exit(self) -> None:
-        """Flush, or complete a leave whose event loop has stopped, unless the program has given that up."""
+        """Flush, or complete a leave whose event loop has stopped, unless Ctrl-C has cancelled that."""
         self._member.detach_from_loop()
         if self._leaving is None:
             _swim.run(self._flush_after_loop())
-        elif not self._loop.is_running() and self._leaving.take_over():
+        elif not self._loop.is_running() and not (self._leaving.done() or self._leaving.cancelling()):
             _swim.run(self._leave_cluster(self._leave_within))
 
     def _leave_at_exit(self) -> None:

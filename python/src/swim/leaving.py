@@ -11,34 +11,12 @@ class Leave(asyncio.Task[bool]):
     """The task in which a member leaves.
 
     `asyncio.run` cancels all tasks at its end, and then waits for them. This one ignores that, so its messages arrive.
-    It is cancelled only if the program has stopped waiting for it, as with a timeout, or at Ctrl-C.
+    Only Ctrl-C cancels it. A task that waits for it uses `asyncio.shield`, so it continues if that one is cancelled.
     """
 
-    _waiters = 0
-    _is_abandoned = False
-
     def cancel(self, msg: Any = None) -> bool:
-        """Cancel it, unless the program still needs it."""
-        if (self._is_abandoned and not self._waiters) or _is_interrupted():
-            return super().cancel(msg)
-        return False
-
-    def take_over(self) -> bool:
-        """Return whether the exit of the program has to complete it. That is so only once."""
-        is_needed = not (self.done() or self.cancelling() or self._is_abandoned)
-        self._is_abandoned = True
-        return is_needed
-
-    async def wait(self) -> bool:
-        """Return its result. It continues if the waiting task is cancelled."""
-        self._waiters += 1
-        try:
-            return await asyncio.shield(self)
-        except asyncio.CancelledError:
-            self._is_abandoned = True
-            raise
-        finally:
-            self._waiters -= 1
+        """Cancel it at Ctrl-C."""
+        return _is_interrupted() and super().cancel(msg)
 
 
 async def finish(leaves: Sequence[Leave]) -> bool:
@@ -49,7 +27,7 @@ async def finish(leaves: Sequence[Leave]) -> bool:
         for leave in leaves:
             while not leave.done():
                 try:
-                    await leave.wait()
+                    await asyncio.shield(leave)
                 except asyncio.CancelledError:
                     is_cancelled = True
             leave.result()
