@@ -252,6 +252,13 @@ LAST_WORDS = {
     "closed loop": f"import gc, swim\n{JOINS} {SEND}\n"
     "loop = asyncio.new_event_loop()\nloop.run_until_complete(main())\nloop.set_exception_handler(lambda *_: None)\n"
     "loop.close()\ndel bob, loop\ngc.collect()",
+    "closed loop, kept member": f"import swim\n{JOINS} {SEND}\n"
+    "loop = asyncio.new_event_loop()\nloop.run_until_complete(main())\nloop.set_exception_handler(lambda *_: None)\n"
+    "loop.close()",
+    "blocking, behind a MemoryHandler": f"import logging.handlers, swim.blocking\nbob = swim.blocking.{START}\n"
+    "class Sends(logging.Handler):\n def emit(self, record): bob.tell('data', record.msg * 100_000, to='alice')\n"
+    "log = logging.getLogger('app')\nlog.addHandler(logging.handlers.MemoryHandler(100, target=Sends()))\n"
+    "for number in range(20): log.warning(bytes([number]))",
     "daemon thread": f"import swim, threading\n{JOINS}loop = asyncio.new_event_loop()\n"
     "threading.Thread(target=loop.run_forever, daemon=True).start()\n"
     f"asyncio.run_coroutine_threadsafe(main(), loop).result()\n{SEND}",
