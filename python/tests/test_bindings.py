@@ -61,8 +61,6 @@ CELLS = [
 def limit_of(cell):
     """Return the sentence of `docs/python.md` that states the limit of a cell. The cell then checks that behaviour."""
     match cell:
-        case Cell("ending", "main" | "cancel", "handler", "asyncio"):
-            return "When `main` returns, `asyncio.run` cancels running handlers, and their callers get `swim.Refused`."
         case Cell("ending", "leave", "lock", "blocking"):
             return "A lock that a thread holds during the leave stays taken until its lease expires."
         case Cell("serving", "function", "cancellation"):
@@ -180,10 +178,10 @@ class Play:
                     pass
             else:
                 [last] = [answer async for answer in answers]
-                if case == "handler" and not limit_of(self.cell):
+                if case == "handler":
                     assert last == ("subject", "done", None)
                 else:
-                    assert isinstance(last.error, swim.Refused if case == "handler" else swim.Refused | swim.Unanswered)
+                    assert isinstance(last.error, swim.Refused | swim.Unanswered)
                     assert last.error.may_have_run
             await expect_leave(observer)
 

@@ -328,3 +328,63 @@ async def test_a_member_that_has_left_has_no_registers(member):
     async with member("alice") as alice:
         alice["role"] = "running"
     assert (list(alice), "role" in alice) == ([], False)
+
+
+RETURNS_EARLY = f"""
+import asyncio, os, swim, sys, threading, time, {{module}}
+
+has_started, has_returned = threading.Event(), threading.Event()
+
+async def coroutine(_):
+    has_started.set()
+    while not has_returned.is_set():
+        await asyncio.sleep(0.01)
+    await asyncio.sleep(0.1)
+    return "done"
+
+def function(_):
+    has_started.set()
+    has_returned.wait()
+    time.sleep(0.1)
+    return "done"
+
+def generator(_):
+    yield function(_)
+
+async def endless(_):
+    has_started.set()
+    await asyncio.Event().wait()
+
+async def main():
+    bob = await swim.{START[:-1]}, leave_within={{within}})
+    bob.serve("work", {{handler}})
+    await asyncio.to_thread(has_started.wait, 100)
+    has_returned.set()
+
+{{module}}.run(main())
+"""
+
+
+async def answer_of_a_program_that_returns_early(member, key, run_python, **options):
+    async with member("alice") as alice:
+        ending = asyncio.create_task(asyncio.to_thread(run_python, RETURNS_EARLY.format(**options), key, alice.address))
+        await alice.serving("work", timeout=100)
+        [answer] = [answer async for answer in alice.ask_many("work", timeout=100)]
+        await ending
+    return answer
+
+
+@pytest.mark.parametrize(
+    ("module", "handler"),
+    [("asyncio", "coroutine"), ("asyncio", "function"), ("asyncio", "generator"), ("uvloop", "coroutine")],
+)
+async def test_a_handler_finishes_after_main_has_returned(member, key, run_python, module, handler):
+    options = {"module": module, "handler": handler, "within": 100}
+    assert await answer_of_a_program_that_returns_early(member, key, run_python, **options) == ("bob", "done", None)
+
+
+async def test_an_endless_handler_delays_the_exit_only_for_the_time_of_a_leave(member, key, run_python):
+    options = {"module": "asyncio", "handler": "endless", "within": 0.5}
+    answer = await answer_of_a_program_that_returns_early(member, key, run_python, **options)
+    assert isinstance(answer.error, swim.Refused | swim.Unanswered)
+    assert answer.error.may_have_run

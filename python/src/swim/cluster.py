@@ -258,7 +258,7 @@ class Cluster(Running):
         self._has_left = False
         self._undelivered: str | None = None
         """Last error of a flush after the event loop. The exit does not warn of it a second time."""
-        self._flush_time: float | None = SENDING_MAX if leave_within is None else leave_within
+        self._flush_time: float | None = self._leave_time()
         """Seconds left for all flushes after the event loop. `None` once one has timed out or was interrupted."""
         self._has_leave_warned = False
         self._is_terminated = False
@@ -268,9 +268,15 @@ class Cluster(Running):
         self._is_blocking = False
         """Whether its event loop is that of `swim.blocking`, which runs no tasks of the program but handlers."""
         self._tasks = set[asyncio.Task[None]]()
+        self._handlers = set[asyncio.Task[None]]()
+        """Tasks of the requests in progress."""
         events = streams.Events(started.events)
         self._begin(self._follow(events))
         self._events = Stream(events, lambda record: [streams.event(record)])
+
+    def _leave_time(self) -> float:
+        """Return the seconds for requests in progress, and for messages."""
+        return SENDING_MAX if self._leave_within is None else self._leave_within
 
     async def _follow(self, events: streams.Events) -> None:
         try:
@@ -278,6 +284,8 @@ class Cluster(Running):
         except asyncio.CancelledError:
             # `asyncio.run` ends, and probably the process. No block makes this member leave first.
             if self._block is None and self._leaving is None and self._process == os.getpid():
+                if self._handlers:  # their responses are flushed, too
+                    await asyncio.wait(self._handlers, timeout=self._leave_time())
                 await self._flush_after_loop()
             raise
 

@@ -1,10 +1,12 @@
-"""Completes the leave of a member while the tasks of its event loop are cancelled."""
+"""Completes the leave and the handlers of a member while the tasks of its event loop are cancelled."""
 
 import asyncio
 import sys
 from collections.abc import Sequence
 from contextlib import nullcontext
 from typing import Any
+
+from swim.unwinding import running_loop
 
 
 class Leave(asyncio.Task[bool]):
@@ -17,6 +19,21 @@ class Leave(asyncio.Task[bool]):
     def cancel(self, msg: Any = None) -> bool:
         """Cancel it at Ctrl-C."""
         return _is_interrupted() and super().cancel(msg)
+
+
+class Handling(asyncio.Task[None]):
+    """The task of a handler. At the end of `asyncio.run`, it gets the time that a leave would give it."""
+
+    grace: float = 0
+    """Seconds for which it runs on."""
+
+    def cancel(self, msg: Any = None) -> bool:
+        """Cancel it, or later if the request comes from outside the event loop, as that of `asyncio.run` does."""
+        is_sweep = running_loop() is None and not (self.get_loop().is_running() or self.get_loop().is_closed())
+        if not is_sweep or self.done() or self.cancelling() or _is_interrupted():
+            return super().cancel(msg)
+        self.get_loop().call_later(self.grace, super().cancel, msg)
+        return True
 
 
 async def finish(leaves: Sequence[Leave]) -> bool:

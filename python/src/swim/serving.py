@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from swim import _swim
 from swim._swim import OTHER_FORMAT, Source
 from swim.faults import Refused
+from swim.leaving import Handling
 from swim.streams import Unfit
 from swim.topics import Topic
 from swim.values import PACKED, clean, pack_bytes
@@ -84,6 +85,7 @@ async def serve(topic: Topic[Any, Any], requests: Source, handler: Handler, at_o
     working = dict[asyncio.Task[None], _swim.Request]()  # an event loop has only weak references to its tasks
 
     def on_done(task: asyncio.Task[None]) -> None:
+        cluster._handlers.discard(task)
         request = working.pop(task)
         if task.cancelled():  # perhaps before its first step
             request.refuse(_CANCELLED, [])
@@ -92,7 +94,9 @@ async def serve(topic: Topic[Any, Any], requests: Source, handler: Handler, at_o
         while (asked := await requests.next()) is not None:
             name, is_proven, trace, time_left, is_json, body, request = asked
             served = Request(Caller(name, is_proven), trace, time_left)
-            task = asyncio.create_task(_answer(topic, call, served, is_json, body, request, cluster, unfit))
+            task = Handling(_answer(topic, call, served, is_json, body, request, cluster, unfit))
+            task.grace = cluster._leave_time()
+            cluster._handlers.add(task)
             working[task] = request
             task.add_done_callback(on_done)
             request.cancels(task)
@@ -206,7 +210,7 @@ def _in_threads(handler: Handler, at_once: int) -> _Call:
             return answer
         with closing(answer) as answers:
             for each in answers:
-                asyncio.run_coroutine_threadsafe(send(each), loop).result()
+                _swim.run(send(each))  # not in a task, which the end of `asyncio.run` would cancel
         return _SENT
 
     def run(value: Any, send: _Send, returned: asyncio.Future[_Result]) -> None:
