@@ -10,7 +10,7 @@ use pyo3::types::PyString;
 /// The strings are interned names of attributes.
 pub(crate) struct Constants {
     pub(crate) get_running_loop: Py<PyAny>,
-    pub(crate) logger: Py<PyAny>,
+    pub(crate) get_logger: Py<PyAny>,
     pub(crate) r#await: Py<PyString>,
     pub(crate) create_future: Py<PyString>,
     pub(crate) done: Py<PyString>,
@@ -26,7 +26,7 @@ pub(crate) fn constants(py: Python<'_>) -> PyResult<&'static Constants> {
         let intern = |name| PyString::intern(py, name).unbind();
         Ok(Constants {
             get_running_loop: py.import("asyncio")?.getattr("get_running_loop")?.unbind(),
-            logger: py.import("logging")?.call_method1("getLogger", ("swim",))?.unbind(),
+            get_logger: py.import("logging")?.getattr("getLogger")?.unbind(),
             r#await: intern("__await__"),
             create_future: intern("create_future"),
             done: intern("done"),

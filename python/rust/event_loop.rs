@@ -364,8 +364,12 @@ static WARNINGS: ProcessLocal<VecDeque<String>> = ProcessLocal::new(VecDeque::ne
 /// Logs the queued warnings with `logging.getLogger("swim")`.
 fn log_warnings(py: Python<'_>) -> PyResult<()> {
     let queue = mem::take(&mut *WARNINGS.lock());
-    let logger = constants(py)?.logger.bind(py);
-    queue.iter().try_for_each(|text| logger.call_method1("warning", ("%s", text)).map(drop))
+    for text in queue {
+        // Not earlier, because `dictConfig` disables the loggers that exist.
+        let logger = constants(py)?.get_logger.bind(py).call1(("swim",))?;
+        logger.call_method1("warning", ("%s", text))?;
+    }
+    Ok(())
 }
 
 /// Queues warnings of the Rust crates for Python's `logging`. They are often logged by the thread of a member, which

@@ -331,6 +331,13 @@ impl Member {
         Ok(self.handle.get()?.with(|member, _| member.leave_warning()))
     }
 
+    /// Returns why this member has ended without being asked to, such as a ban.
+    fn unexpected_end(&self) -> PyResult<Option<String>> {
+        Ok(self.handle.get()?.with_node(|node| {
+            node.ended_by().filter(|last| !matches!(last, Fact::HasLeft)).map(ToString::to_string)
+        }))
+    }
+
     /// Lets `run` await this member even if its event loop is closed. For the exit of the program.
     fn detach_from_loop(&self) {
         self.event_loop.detach();

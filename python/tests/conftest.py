@@ -6,12 +6,14 @@ import os
 import secrets
 import subprocess
 import sys
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from pathlib import Path
+from typing import Any
 
 import pytest
 
 import swim
+import swim.cluster
 
 FAR_AWAY = 120  # seconds; no test waits for it
 
@@ -47,6 +49,14 @@ def sign(tmp_path):
     return write
 
 
+class Tolerant(swim.cluster.Start):
+    """A block that may end with a loss, because tests kill and pause members. `leave()` has the result."""
+
+    async def __aexit__(self, *error: Any) -> None:
+        with suppress(swim.Unanswered):
+            await super().__aexit__(*error)
+
+
 @pytest.fixture
 def member(key):
     """Start a member of the cluster of the test."""
@@ -54,7 +64,7 @@ def member(key):
     def start(name, *others, **options):
         join = [other.address for other in others]
         options = {"bind": "127.0.0.1:0", "join": join, "preset": "local"} | options
-        return swim.member("tests", name, key=key, **options)
+        return Tolerant(swim.member("tests", name, key=key, **options)._start)
 
     return start
 

@@ -104,6 +104,7 @@ class Play:
                 yield observer
             finally:
                 observer._member.crash()  # a leave would wait for the subject, which was killed
+                await observer.leave()
 
     def subject(self, *seeds):
         _, row, case, binding = self.cell
@@ -132,6 +133,9 @@ class Play:
                 status, last_lines = 1, ["RuntimeError: a bug"]
             case "cancel", "blocking":
                 status, last_lines = -signal.SIGINT, ["KeyboardInterrupt"]
+            case "drop", _ if self.cell.case == "stream":
+                assert "swim.faults.Unanswered: left before its handlers had ended: 1;" in output
+                status, last_lines = 1, output.splitlines()[-1:]
             case row, _:
                 status, last_lines = 143 if row == "sigterm" else 0, []
         lines = output.splitlines()

@@ -165,10 +165,16 @@ class Cluster(Running):
         """Use it for a block."""
         return self
 
-    def __exit__(self, *_: object) -> None:
-        """Leave."""
+    def __exit__(self, _kind: object, error: BaseException | None, _traceback: object) -> None:
+        """Leave. Raises `swim.Unanswered` if something has not arrived, unless `leave` has returned that."""
+
+        async def leave() -> None:
+            await asyncio.shield(self._cluster._begin_leave())
+
         if self._cluster._process == os.getpid():  # a forked process has no member
-            self.leave()
+            self._cluster._is_ending = True  # for a SIGTERM in the meantime
+            self._wait(leave())
+            self._cluster._check_leave(error)
 
     def _check_process(self) -> None:
         if self._cluster._process != os.getpid():

@@ -2,7 +2,6 @@
 
 import asyncio
 import atexit
-import logging
 import os
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Generator, Iterable, Iterator, Sequence
@@ -15,6 +14,7 @@ from swim import _swim, signals, streams, unwinding
 from swim.faults import Expired, Unanswered
 from swim.leaving import Leave, finish
 from swim.locks import Lease, LockInfo, acquire, hold, list_locks
+from swim.log import logger
 from swim.running import Key, Names, Running, as_list, check_timeout, key_of, keys_of, names_of, some_of
 from swim.serving import Handler, Request, methods_of, serve, spread
 from swim.stores import StoreChange
@@ -40,7 +40,6 @@ LEAVING_MAX = SENDING_MAX + 4
 NOTICE_MAX = 0.2
 """Seconds for which an exiting program waits until the leave of a member without an event loop is acknowledged."""
 
-_log = logging.getLogger("swim")
 
 A = TypeVar("A")
 Q = TypeVar("Q")
@@ -87,7 +86,8 @@ def member(
 ) -> "Start":
     """Start a member of `cluster`. Its `name` must be unique.
 
-    With `async with`, the member leaves at the end of the block. With `await`, as in a notebook, it runs until `leave`:
+    With `async with`, the member leaves at the end of the block, which raises `swim.Unanswered` if something that it
+    has sent has not arrived. With `await`, as in a notebook, it runs until `leave`:
 
         cluster = await swim.member("shop", "alice", key="cluster.key")
 
@@ -220,14 +220,15 @@ class Start:
         self._running._block = asyncio.current_task()
         return self._running
 
-    async def __aexit__(self, *_: object) -> None:
-        """Leave."""
+    async def __aexit__(self, _kind: object, error: BaseException | None, _traceback: object) -> None:
+        """Leave. Raises `swim.Unanswered` if something has not arrived, unless `leave` has returned that."""
         if self._running is not None and self._running._process == os.getpid():  # a forked process has no member
             try:
                 await self._running._leave_block()
             finally:
                 if self._running._is_terminated:
                     raise self._running._ending().end_block()
+            self._running._check_leave(error)
 
 
 class Cluster(Running):
@@ -261,6 +262,8 @@ class Cluster(Running):
         self._flush_time: float | None = self._leave_time()
         """Seconds left for all flushes after the event loop. `None` once one has timed out or was interrupted."""
         self._has_leave_warned = False
+        self._has_leave_returned = False
+        """Whether the program has got the result of the leave."""
         self._is_terminated = False
         self._leaving: Leave | None = None
         self._is_ending = False
@@ -298,7 +301,7 @@ class Cluster(Running):
             await self.flush(timeout=timeout)
         except Unanswered as error:
             if str(error) != self._undelivered:
-                _log.warning("The event loop has ended before all had arrived: %s", error)
+                logger().warning("The event loop has ended before all had arrived: %s", error)
             self._undelivered = str(error)
         if (time_left := deadline - time.monotonic()) > 0:
             self._flush_time = time_left
@@ -444,11 +447,22 @@ class Cluster(Running):
         If the waiting task is cancelled, the leave continues, and the exit of the program waits for it.
 
         Returns whether all that this member has sent has arrived; otherwise it logs a warning. A further call returns
-        the same, also after the block.
+        the same, also after the block. The end of the block raises `swim.Unanswered` in place of `False`, unless this
+        method has returned before.
         """
         if self._process != os.getpid():  # a forked process has no member
             return False
-        return await asyncio.shield(self._begin_leave(within))
+        has_arrived = await asyncio.shield(self._begin_leave(within))
+        self._has_leave_returned = True
+        return has_arrived
+
+    def _check_leave(self, error: BaseException | None) -> None:
+        """Raise at the end of a block if the program would otherwise take a failed leave for a success."""
+        is_success = error is None or (isinstance(error, SystemExit) and not error.code)
+        if not is_success or self._has_leave_returned:
+            return
+        if problem := self._member.unexpected_end() or self._member.leave_warning():
+            raise Unanswered.received(problem, True, ())
 
     def _begin_leave(self, within: float | None = None) -> Leave:
         if self._leaving is None:
@@ -476,7 +490,7 @@ class Cluster(Running):
             warning = None if self._has_leave_warned else self._member.leave_warning()
             if warning and (self._undelivered is None or self._undelivered not in warning):
                 self._has_leave_warned = True
-                _log.warning("%s", warning)
+                logger().warning("%s", warning)
 
     def _deliver_at_exit(self) -> None:
         """Flush, or complete a leave whose event loop has stopped, unless Ctrl-C has cancelled that."""

@@ -2,7 +2,6 @@
 
 import asyncio
 import inspect
-import logging
 import time
 from collections.abc import Awaitable, Callable, Coroutine
 from contextlib import aclosing, closing, suppress
@@ -16,6 +15,7 @@ from swim import _swim
 from swim._swim import OTHER_FORMAT, Source
 from swim.faults import Refused
 from swim.leaving import Handling
+from swim.log import logger
 from swim.streams import Unfit
 from swim.topics import Topic
 from swim.values import PACKED, clean, pack_bytes
@@ -25,7 +25,6 @@ if TYPE_CHECKING:
 
 Handler = Callable[[Any], Any]
 
-_log = logging.getLogger("swim")
 _CANCELLED = "the handler was cancelled"
 
 
@@ -301,7 +300,7 @@ async def _answer(
         request.refuse(_CANCELLED, [])
         raise
     except BaseException as error:  # also `SystemExit`, which `argparse` raises for invalid arguments
-        _log.exception("The handler of %r failed.", topic.name)
+        logger().exception("The handler of %r failed.", topic.name)
         request.refuse(clean(f"{type(error).__name__}: {error}"), [])
 
 
@@ -313,4 +312,6 @@ def _warn_of_threads() -> None:
     global _warned
     if time.monotonic() - _warned > 60:
         _warned = time.monotonic()
-        _log.warning("Cannot start a thread, so other members receive the requests: increase the limit for processes.")
+        logger().warning(
+            "Cannot start a thread, so other members receive the requests: increase the limit for processes."
+        )

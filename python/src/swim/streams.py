@@ -1,7 +1,6 @@
 """Streams of events, members, messages and responses."""
 
 import asyncio
-import logging
 from collections import deque
 from collections.abc import Awaitable, Callable, Iterable
 from contextlib import suppress
@@ -10,6 +9,7 @@ from typing import TYPE_CHECKING, Any, Generic, NamedTuple, Protocol, Self
 
 from swim import _swim
 from swim.faults import Unanswered
+from swim.log import logger
 from swim.values import decode_register
 
 if TYPE_CHECKING:
@@ -20,8 +20,6 @@ else:
     from typing import TypeVar
 
     T = TypeVar("T")
-
-_log = logging.getLogger("swim")
 
 
 class Source(Protocol):
@@ -108,7 +106,7 @@ class Unfit:
         self.missed += 1
         if (sender, name) not in self._known and len(self._known) < self.MAX:
             self._known.add((sender, name))
-            _log.warning("%r sends values to %r that do not fit %r: %s", sender, name, topic, error)
+            logger().warning("%r sends values to %r that do not fit %r: %s", sender, name, topic, error)
 
 
 @dataclass
@@ -138,7 +136,7 @@ class Events:
         while (record := await self._events.next()) is not None:
             needs_operator, *event = record
             if needs_operator:
-                _log.warning("%s", event[1])
+                logger().warning("%s", event[1])
             if self._is_closed:
                 continue
             if self._kept.qsize() < self.MAX:

@@ -16,7 +16,6 @@ the start of the application's own cleanup is merged, so that task completes its
 
 import asyncio
 import inspect
-import logging
 import math
 import traceback
 import weakref
@@ -24,6 +23,7 @@ from collections.abc import Awaitable, Callable, Iterable, Iterator
 from typing import Any
 
 from swim import signals
+from swim.log import logger
 
 Task = asyncio.Task[Any]
 
@@ -33,8 +33,6 @@ _AT_ONCE = 0.05
 """Seconds within which a second request to cancel a task is a part of the same exit."""
 CLEANUP_WITHIN = 2
 """Default seconds that a task gets after a later request, which may come from an owner that has cleaned up first."""
-
-_log = logging.getLogger("swim")
 
 
 def running_loop() -> asyncio.AbstractEventLoop | None:
@@ -241,7 +239,7 @@ def _cancel_for(owner: Task | None, task: Task, message: Any, delay: float) -> N
     if owner is not None and any(each.cr_code is group_exit for each in _coroutines(owner)):
         return
     if type(task).cancel(task, message):
-        _log.warning(
+        logger().warning(
             "interrupting the cleanup of task %r (%s) %g s after the program cancelled it; "
             "if it needs longer, raise `cleanup_within` of `swim.member`",
             task.get_name(),
