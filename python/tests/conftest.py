@@ -31,6 +31,7 @@ def pytest_pyfunc_call(pyfuncitem):
 def key(tmp_path):
     """Return the file with the key of a cluster."""
     file = tmp_path / "cluster.key"
+    file.touch(0o600)
     file.write_text(secrets.token_hex(32) + "\n")
     return file
 
@@ -42,6 +43,7 @@ def sign(tmp_path):
 
     def write(document, name, *, time=1_000, operator=1):
         file = tmp_path / f"{name}-{operator}.{document}"
+        file.touch(0o600)
         command = [program, str(operator), document, name, str(time)]
         file.write_bytes(subprocess.run(command, stdout=subprocess.PIPE, timeout=FAR_AWAY, check=True).stdout)
         return file

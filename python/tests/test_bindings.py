@@ -301,6 +301,7 @@ async def expect_leave(observer):
 def errors(request, tmp_path_factory, process):
     """Run the selected cells concurrently, and return the exception of each, or `None`."""
     key = tmp_path_factory.mktemp("bindings") / "cluster.key"
+    key.touch(0o600)
     key.write_text(os.urandom(32).hex())
     cells = [item.callspec.params["cell"] for item in request.session.items if "errors" in item.fixturenames]
 

@@ -127,3 +127,17 @@ async def test_the_error_for_an_invalid_identity_has_a_remedy(member, sign):
     with pytest.raises(ValueError, match="pass it with key="):
         async with swim.member("tests", "alice", key=None, identity=alices, bind="127.0.0.1:0"):
             pass
+
+
+@pytest.mark.parametrize(("mode", "count"), [(0o644, 1), (0o640, 1), (0o600, 0), (0o400, 0)])
+async def test_a_key_or_an_identity_that_other_users_can_read_is_logged(member, key, sign, caplog, mode, count):
+    identity = sign("identity", "alice")
+    for file in (key, identity):
+        file.chmod(mode)
+    async with member("alice", identity=identity) as alice:
+        for what, file in (("key", key), ("identity", identity)):
+            warning = f"other users can read the {what} in {file}. To prevent this: chmod 600 {file}"
+            assert caplog.messages.count(warning) == count
+        caplog.clear()
+        alice.set_keys([key, bytes(32)])
+        assert caplog.text.count("other users can read") == count

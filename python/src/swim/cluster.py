@@ -12,6 +12,7 @@ from weakref import WeakKeyDictionary, ref
 
 from swim import _swim, signals, streams, unwinding
 from swim.faults import Expired, Unanswered
+from swim.keys import warn_if_readable
 from swim.leaving import Leave, finish
 from swim.locks import Lease, LockInfo, acquire, hold, list_locks
 from swim.log import logger
@@ -92,8 +93,8 @@ def member(
         cluster = await swim.member("shop", "alice", key="cluster.key")
 
     `key`: the file with the key that all members share, or its 32 bytes. It authenticates messages, and encrypts them
-    only if it is from `serf keygen`, or `swim keygen --suite chacha20-poly1305` or `aes-256-gcm`. For a list of keys,
-    see `Cluster.set_keys`. `None` disables authentication, which is only for experiments on one host.
+    with AES-256-GCM unless the file names another suite; `hmac-sha256:` does not encrypt. For a list of keys, see
+    `Cluster.set_keys`. `None` disables both, which is only for experiments on one host.
 
     `bind`: the address to listen on, or a port for all addresses. The default is port 7946. `advertise`: the address
     that the other members use, if it differs. Both also take an interface or a range, such as `"eth1"` or
@@ -107,8 +108,7 @@ def member(
 
     `zone`: the data centre or availability zone, such as `"eu-1"`. Calls then stay in the zone if possible.
 
-    `preset`: the network for which timeouts are configured. Give all members the same one; the default of
-    `swim run` is `local`.
+    `preset`: the network for which timeouts are configured. Give all members the same one.
     `tolerated_pause`: the seconds for which a member may be stopped or cut off without being declared dead, at least 3,
     or 15 with `"wan"`. A failure is detected at most those 3 or 15 s later. By default it grows with the cluster.
     `watch_exits`: keep idle connections to two members, to detect a process exit immediately.
@@ -157,12 +157,13 @@ def member(
             raise ValueError(f"cleanup_within is {cleanup_within}: use a number of seconds, at least 0")
         # A setting may be empty or missing for the first member.
         seeds = names_of([place for place in as_list(join) if place])
+        keys = [] if key is None else keys_of(key)
         try:
             started = _swim.Member(
                 _notifier(),
                 cluster,
                 name,
-                keys=[] if key is None else keys_of(key),
+                keys=keys,
                 identity=identity,
                 require_identities=require_identities,
                 bind=None if bind is None else str(bind),
@@ -191,6 +192,8 @@ def member(
         except Exception:
             started.crash()  # a traceback would keep it running
             raise
+        warn_if_readable("key", keys)
+        warn_if_readable("identity", [identity])
         return Cluster(name, started, int(max_value), leave_within, locks, cleanup_within)
 
     return Start(start)

@@ -6,6 +6,7 @@ from typing import Any, Literal, TypeVar, cast
 
 from swim import _swim, streams
 from swim.faults import Expired, Unanswered
+from swim.keys import warn_if_readable
 from swim.stores import Store
 from swim.streams import Member
 from swim.topics import Topic, topic_of
@@ -132,7 +133,9 @@ class Running:
         To change the key without a stop, complete each step on all members before the next one: `[old, new]`,
         `[new, old]`, `[new]`. Restarts with these lists as `key` work, too.
         """
-        self._member.set_keys(keys_of(keys))
+        listed = keys_of(keys)
+        self._member.set_keys(listed)
+        warn_if_readable("key", listed)
 
     def set_state(self, channel: str, value: str | bytes) -> None:
         """Set a state channel: a small value that any member may set, and of which all see the latest.
