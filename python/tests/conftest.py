@@ -6,12 +6,14 @@ import os
 import secrets
 import subprocess
 import sys
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from pathlib import Path
+from typing import Any
 
 import pytest
 
 import swim
+import swim.cluster
 
 FAR_AWAY = 120  # seconds; no test waits for it
 
@@ -29,6 +31,7 @@ def pytest_pyfunc_call(pyfuncitem):
 def key(tmp_path):
     """Return the file with the key of a cluster."""
     file = tmp_path / "cluster.key"
+    file.touch(0o600)
     file.write_text(secrets.token_hex(32) + "\n")
     return file
 
@@ -40,11 +43,20 @@ def sign(tmp_path):
 
     def write(document, name, *, time=1_000, operator=1):
         file = tmp_path / f"{name}-{operator}.{document}"
+        file.touch(0o600)
         command = [program, str(operator), document, name, str(time)]
         file.write_bytes(subprocess.run(command, stdout=subprocess.PIPE, timeout=FAR_AWAY, check=True).stdout)
         return file
 
     return write
+
+
+class Tolerant(swim.cluster.Start):
+    """A block that may end with a loss, because tests kill and pause members. `leave()` has the result."""
+
+    async def __aexit__(self, *error: Any) -> None:
+        with suppress(swim.Unanswered):
+            await super().__aexit__(*error)
 
 
 @pytest.fixture
@@ -54,7 +66,7 @@ def member(key):
     def start(name, *others, **options):
         join = [other.address for other in others]
         options = {"bind": "127.0.0.1:0", "join": join, "preset": "local"} | options
-        return swim.member("tests", name, key=key, **options)
+        return Tolerant(swim.member("tests", name, key=key, **options)._start)
 
     return start
 

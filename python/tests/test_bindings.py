@@ -61,12 +61,8 @@ CELLS = [
 def limit_of(cell):
     """Return the sentence of `docs/python.md` that states the limit of a cell. The cell then checks that behaviour."""
     match cell:
-        case Cell("ending", "main" | "cancel", "handler", "asyncio"):
-            return "When `main` returns, `asyncio.run` cancels running handlers, and their callers get `swim.Refused`."
         case Cell("ending", "leave", "lock", "blocking"):
             return "A lock that a thread holds during the leave stays taken until its lease expires."
-        case Cell("history", "abandoned-leave"):
-            return "Exit does not wait for a cancelled `leave()`."
         case Cell("serving", "function", "cancellation"):
             return "Cancelling a call's task cancels its handler, but a function in a thread runs to its end."
         case Cell("stream", _, "two-waiters"):
@@ -108,6 +104,7 @@ class Play:
                 yield observer
             finally:
                 observer._member.crash()  # a leave would wait for the subject, which was killed
+                await observer.leave()
 
     def subject(self, *seeds):
         _, row, case, binding = self.cell
@@ -136,6 +133,9 @@ class Play:
                 status, last_lines = 1, ["RuntimeError: a bug"]
             case "cancel", "blocking":
                 status, last_lines = -signal.SIGINT, ["KeyboardInterrupt"]
+            case "drop", _ if self.cell.case == "stream":
+                assert "swim.faults.Unanswered: left before its handlers had ended: 1;" in output
+                status, last_lines = 1, output.splitlines()[-1:]
             case row, _:
                 status, last_lines = 143 if row == "sigterm" else 0, []
         lines = output.splitlines()
@@ -182,15 +182,14 @@ class Play:
                     pass
             else:
                 [last] = [answer async for answer in answers]
-                if case == "handler" and not limit_of(self.cell):
+                if case == "handler":
                     assert last == ("subject", "done", None)
                 else:
-                    assert isinstance(last.error, swim.Refused if case == "handler" else swim.Refused | swim.Unanswered)
+                    assert isinstance(last.error, swim.Refused | swim.Unanswered)
                     assert last.error.may_have_run
             await expect_leave(observer)
 
     async def end_after_history(self):
-        is_promised = not limit_of(self.cell)
         async with AsyncExitStack() as stack:
             receiver = await stack.enter_async_context(self.process(sys.executable, "-c", RECEIVER, self.key))
             receiver.process.send_signal(signal.SIGSTOP)
@@ -203,15 +202,13 @@ class Play:
             receiver.process.send_signal(signal.SIGSTOP)
             subject.command("end")
             assert await skip_warnings(subject, "ending", "refused") == "ending"
-            if is_promised:
-                await asyncio.sleep(0.5)  # a program that does not wait has exited by then
-                receiver.process.send_signal(signal.SIGCONT)
+            await asyncio.sleep(0.5)  # a program that does not wait has exited by then
+            receiver.process.send_signal(signal.SIGCONT)
             output = (await subject.process.stdout.read()).decode()
             assert await subject.process.wait() == 0, output
             await expect_leave(witness)
-            if is_promised:
-                await expect(receiver, "left")
-                await expect(receiver, str(list(range(10))))
+            await expect(receiver, "left")
+            await expect(receiver, str(list(range(10))))
 
     async def write(self):
         async with self.observer() as observer:
@@ -304,6 +301,7 @@ async def expect_leave(observer):
 def errors(request, tmp_path_factory, process):
     """Run the selected cells concurrently, and return the exception of each, or `None`."""
     key = tmp_path_factory.mktemp("bindings") / "cluster.key"
+    key.touch(0o600)
     key.write_text(os.urandom(32).hex())
     cells = [item.callspec.params["cell"] for item in request.session.items if "errors" in item.fixturenames]
 

@@ -25,8 +25,9 @@ async def test_what_a_member_does_before_its_join_waits_for_it(member):
         alice.serve("echo", lambda value: value)
         alice.store()["a"] = b"1"
         async with member("bob", alice) as bob:
+            own = bob.subscribe("news/many")
             bob.tell("news/one", 1, to="alice")
-            bob.tell("news/many", 2, to=["alice", "carol"])
+            bob.tell("news/many", 2, to=["alice", "bob"])
             bob.broadcast("news/all", 3)
             bob.store()["b"] = b"2"
             answers = bob.ask_many("echo", 4, to=["alice", "carol"], timeout=100)
@@ -39,6 +40,7 @@ async def test_what_a_member_does_before_its_join_waits_for_it(member):
             )
             assert results == [1, 6, 7, ["alice"], None]
             assert bob.store_of("alice") == {"a": b"1"}
+            assert (await anext(own)).value == 2
             assert [(answer.member, answer.value) async for answer in answers] == [("alice", 4), ("carol", None)]
         assert await bob.leave() is True
         assert alice.store_of("bob") == {"b": b"2"}
@@ -137,6 +139,10 @@ ENDINGS = {
     "leave of a cancelled task": f"{MAIN} {SEND}\n"
     " async def run():\n  try: await asyncio.Event().wait()\n  finally: await bob.leave()\n"
     " task = asyncio.create_task(run())\n await asyncio.sleep(0)\n task.cancel()\nasyncio.run(main())\nos._exit(0)",
+    "cancelled leave": f"{MAIN} {SEND}\n leave = asyncio.create_task(bob.leave())\n await asyncio.sleep(0)\n"
+    " leave.cancel()\n await asyncio.wait([leave])\nasyncio.run(main())\nos._exit(0)",
+    "cancelled leave, own loop": f"{MAIN} {SEND}\n leave = asyncio.create_task(bob.leave())\n await asyncio.sleep(0)\n"
+    " leave.cancel()\n await asyncio.wait([leave])\nasyncio.new_event_loop().run_until_complete(main())",
     "unfinished leave": f"{MAIN} {SEND}\n leave = asyncio.create_task(bob.leave())\n await asyncio.sleep(0)\n"
     "asyncio.new_event_loop().run_until_complete(main())",
     "blocking, in a function": f"def main():\n bob = swim.blocking.{START}\n {SEND}\nmain()",
@@ -171,7 +177,7 @@ async def start(leave_within):
     bob.tell("data", 1, to="alice")
 
 async def timeout():
-    await start(1000)
+    await start(1)
     with contextlib.suppress(TimeoutError):
         await asyncio.wait_for(bob.leave(), 0.1)
 
@@ -246,6 +252,13 @@ LAST_WORDS = {
     "closed loop": f"import gc, swim\n{JOINS} {SEND}\n"
     "loop = asyncio.new_event_loop()\nloop.run_until_complete(main())\nloop.set_exception_handler(lambda *_: None)\n"
     "loop.close()\ndel bob, loop\ngc.collect()",
+    "closed loop, kept member": f"import swim\n{JOINS} {SEND}\n"
+    "loop = asyncio.new_event_loop()\nloop.run_until_complete(main())\nloop.set_exception_handler(lambda *_: None)\n"
+    "loop.close()",
+    "blocking, behind a MemoryHandler": f"import logging.handlers, swim.blocking\nbob = swim.blocking.{START}\n"
+    "class Sends(logging.Handler):\n def emit(self, record): bob.tell('data', record.msg * 100_000, to='alice')\n"
+    "log = logging.getLogger('app')\nlog.addHandler(logging.handlers.MemoryHandler(100, target=Sends()))\n"
+    "for number in range(20): log.warning(bytes([number]))",
     "daemon thread": f"import swim, threading\n{JOINS}loop = asyncio.new_event_loop()\n"
     "threading.Thread(target=loop.run_forever, daemon=True).start()\n"
     f"asyncio.run_coroutine_threadsafe(main(), loop).result()\n{SEND}",
@@ -315,3 +328,63 @@ async def test_a_member_that_has_left_has_no_registers(member):
     async with member("alice") as alice:
         alice["role"] = "running"
     assert (list(alice), "role" in alice) == ([], False)
+
+
+RETURNS_EARLY = f"""
+import asyncio, os, swim, sys, threading, time, {{module}}
+
+has_started, has_returned = threading.Event(), threading.Event()
+
+async def coroutine(_):
+    has_started.set()
+    while not has_returned.is_set():
+        await asyncio.sleep(0.01)
+    await asyncio.sleep(0.1)
+    return "done"
+
+def function(_):
+    has_started.set()
+    has_returned.wait()
+    time.sleep(0.1)
+    return "done"
+
+def generator(_):
+    yield function(_)
+
+async def endless(_):
+    has_started.set()
+    await asyncio.Event().wait()
+
+async def main():
+    bob = await swim.{START[:-1]}, leave_within={{within}})
+    bob.serve("work", {{handler}})
+    await asyncio.to_thread(has_started.wait, 100)
+    has_returned.set()
+
+{{module}}.run(main())
+"""
+
+
+async def answer_of_a_program_that_returns_early(member, key, run_python, **options):
+    async with member("alice") as alice:
+        ending = asyncio.create_task(asyncio.to_thread(run_python, RETURNS_EARLY.format(**options), key, alice.address))
+        await alice.serving("work", timeout=100)
+        [answer] = [answer async for answer in alice.ask_many("work", timeout=100)]
+        await ending
+    return answer
+
+
+@pytest.mark.parametrize(
+    ("module", "handler"),
+    [("asyncio", "coroutine"), ("asyncio", "function"), ("asyncio", "generator"), ("uvloop", "coroutine")],
+)
+async def test_a_handler_finishes_after_main_has_returned(member, key, run_python, module, handler):
+    options = {"module": module, "handler": handler, "within": 100}
+    assert await answer_of_a_program_that_returns_early(member, key, run_python, **options) == ("bob", "done", None)
+
+
+async def test_an_endless_handler_delays_the_exit_only_for_the_time_of_a_leave(member, key, run_python):
+    options = {"module": "asyncio", "handler": "endless", "within": 0.5}
+    answer = await answer_of_a_program_that_returns_early(member, key, run_python, **options)
+    assert isinstance(answer.error, swim.Refused | swim.Unanswered)
+    assert answer.error.may_have_run

@@ -1,6 +1,7 @@
 """The guarantees of docs/messaging.md hold for values of each size."""
 
 import asyncio
+import os
 import signal
 import sys
 import threading
@@ -76,7 +77,7 @@ with swim.blocking.member("tests", "bob", key=None, bind="127.0.0.1:0") as bob:
 """
 
 
-@pytest.mark.parametrize("to", [["bob"], ["bob", "carol"]], ids=["one", "many"])
+@pytest.mark.parametrize("to", [["bob"], ["bob", "bob"]], ids=["one", "many"])
 @pytest.mark.parametrize("has_joined", [True, False], ids=["joined", "joining"])
 async def test_a_long_message_waits_for_room_in_the_queue_to_its_member(process, to, has_joined):
     large = value(2, 125 * MIB)  # this can take long, and a message waits only 4 s for the join
@@ -97,7 +98,7 @@ async def test_a_long_message_waits_for_room_in_the_queue_to_its_member(process,
 
 async def test_no_long_message_is_dropped_at_the_moment_of_the_join(process):
     # With so many threads, the join often ends during an attempt.
-    to, threads, model, large = ["bob", "carol"], 60, value(1, 2 * MIB), value(2, 125 * MIB)
+    to, threads, model, large = ["bob", "bob"], 60, value(1, 2 * MIB), value(2, 125 * MIB)
     async with process(sys.executable, "-c", READER) as bob:
         bob.process.send_signal(signal.SIGSTOP)
         async with swim.member("tests", "alice", key=None, bind="127.0.0.1:0", join=bob.address) as alice:
@@ -235,3 +236,14 @@ async def test_a_value_over_the_limit_of_either_side_is_reported_and_the_members
         for size in (2 * MIB, 1, 2 * MIB, MIB):
             await bob.publish("models", value(1, size))
         assert await read(stream, 2) == [("models", 1, 1, 1), ("models", 1, MIB, 1)]
+
+
+async def test_a_member_holds_no_object_of_python_that_its_thread_would_have_to_release(member):
+    # The release would take a lock, which a fork at that moment would leave locked in the child.
+    value = os.urandom(1 << 17)
+    async with member("alice") as alice:
+        inbox, references = alice.subscribe("long"), sys.getrefcount(value)
+        alice.tell("long", value, to="alice")
+        alice.store()["long"] = value
+        assert sys.getrefcount(value) == references
+        assert (await anext(inbox)).value == alice.store()["long"] == value

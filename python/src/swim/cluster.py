@@ -2,19 +2,20 @@
 
 import asyncio
 import atexit
-import logging
 import os
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Generator, Iterable, Iterator, Sequence
 from concurrent.futures import Future
-from contextlib import AbstractAsyncContextManager, suppress
+from contextlib import AbstractAsyncContextManager, nullcontext, suppress
 from typing import Any, Literal, TypeVar, overload
 from weakref import WeakKeyDictionary, ref
 
 from swim import _swim, signals, streams, unwinding
 from swim.faults import Expired, Unanswered
+from swim.keys import warn_if_readable
 from swim.leaving import Leave, finish
 from swim.locks import Lease, LockInfo, acquire, hold, list_locks
+from swim.log import logger
 from swim.running import Key, Names, Running, as_list, check_timeout, key_of, keys_of, names_of, some_of
 from swim.serving import Handler, Request, methods_of, serve, spread
 from swim.stores import StoreChange
@@ -40,7 +41,6 @@ LEAVING_MAX = SENDING_MAX + 4
 NOTICE_MAX = 0.2
 """Seconds for which an exiting program waits until the leave of a member without an event loop is acknowledged."""
 
-_log = logging.getLogger("swim")
 
 A = TypeVar("A")
 Q = TypeVar("Q")
@@ -87,13 +87,14 @@ def member(
 ) -> "Start":
     """Start a member of `cluster`. Its `name` must be unique.
 
-    With `async with`, the member leaves at the end of the block. With `await`, as in a notebook, it runs until `leave`:
+    With `async with`, the member leaves at the end of the block, which raises `swim.Unanswered` if something that it
+    has sent has not arrived. With `await`, as in a notebook, it runs until `leave`:
 
         cluster = await swim.member("shop", "alice", key="cluster.key")
 
     `key`: the file with the key that all members share, or its 32 bytes. It authenticates messages, and encrypts them
-    only if it is from `serf keygen`, or `swim keygen --suite chacha20-poly1305` or `aes-256-gcm`. For a list of keys,
-    see `Cluster.set_keys`. `None` disables authentication, which is only for experiments on one host.
+    with AES-256-GCM unless the file names another suite; `hmac-sha256:` does not encrypt. For a list of keys, see
+    `Cluster.set_keys`. `None` disables both, which is only for experiments on one host.
 
     `bind`: the address to listen on, or a port for all addresses. The default is port 7946. `advertise`: the address
     that the other members use, if it differs. Both also take an interface or a range, such as `"eth1"` or
@@ -107,8 +108,7 @@ def member(
 
     `zone`: the data centre or availability zone, such as `"eu-1"`. Calls then stay in the zone if possible.
 
-    `preset`: the network for which timeouts are configured. Give all members the same one; the default of
-    `swim run` is `local`.
+    `preset`: the network for which timeouts are configured. Give all members the same one.
     `tolerated_pause`: the seconds for which a member may be stopped or cut off without being declared dead, at least 3,
     or 15 with `"wan"`. A failure is detected at most those 3 or 15 s later. By default it grows with the cluster.
     `watch_exits`: keep idle connections to two members, to detect a process exit immediately.
@@ -157,12 +157,13 @@ def member(
             raise ValueError(f"cleanup_within is {cleanup_within}: use a number of seconds, at least 0")
         # A setting may be empty or missing for the first member.
         seeds = names_of([place for place in as_list(join) if place])
+        keys = [] if key is None else keys_of(key)
         try:
             started = _swim.Member(
                 _notifier(),
                 cluster,
                 name,
-                keys=[] if key is None else keys_of(key),
+                keys=keys,
                 identity=identity,
                 require_identities=require_identities,
                 bind=None if bind is None else str(bind),
@@ -191,6 +192,8 @@ def member(
         except Exception:
             started.crash()  # a traceback would keep it running
             raise
+        warn_if_readable("key", keys)
+        warn_if_readable("identity", [identity])
         return Cluster(name, started, int(max_value), leave_within, locks, cleanup_within)
 
     return Start(start)
@@ -220,14 +223,15 @@ class Start:
         self._running._block = asyncio.current_task()
         return self._running
 
-    async def __aexit__(self, *_: object) -> None:
-        """Leave."""
+    async def __aexit__(self, _kind: object, error: BaseException | None, _traceback: object) -> None:
+        """Leave. Raises `swim.Unanswered` if something has not arrived, unless `leave` has returned that."""
         if self._running is not None and self._running._process == os.getpid():  # a forked process has no member
             try:
                 await self._running._leave_block()
             finally:
                 if self._running._is_terminated:
                     raise self._running._ending().end_block()
+            self._running._check_leave(error)
 
 
 class Cluster(Running):
@@ -258,9 +262,11 @@ class Cluster(Running):
         self._has_left = False
         self._undelivered: str | None = None
         """Last error of a flush after the event loop. The exit does not warn of it a second time."""
-        self._flush_time: float | None = SENDING_MAX if leave_within is None else leave_within
+        self._flush_time: float | None = self._leave_time()
         """Seconds left for all flushes after the event loop. `None` once one has timed out or was interrupted."""
         self._has_leave_warned = False
+        self._has_leave_returned = False
+        """Whether the program has got the result of the leave."""
         self._is_terminated = False
         self._leaving: Leave | None = None
         self._is_ending = False
@@ -268,9 +274,15 @@ class Cluster(Running):
         self._is_blocking = False
         """Whether its event loop is that of `swim.blocking`, which runs no tasks of the program but handlers."""
         self._tasks = set[asyncio.Task[None]]()
+        self._handlers = set[asyncio.Task[None]]()
+        """Tasks of the requests in progress."""
         events = streams.Events(started.events)
         self._begin(self._follow(events))
         self._events = Stream(events, lambda record: [streams.event(record)])
+
+    def _leave_time(self) -> float:
+        """Return the seconds for requests in progress, and for messages."""
+        return SENDING_MAX if self._leave_within is None else self._leave_within
 
     async def _follow(self, events: streams.Events) -> None:
         try:
@@ -278,6 +290,8 @@ class Cluster(Running):
         except asyncio.CancelledError:
             # `asyncio.run` ends, and probably the process. No block makes this member leave first.
             if self._block is None and self._leaving is None and self._process == os.getpid():
+                if self._handlers:  # their responses are flushed, too
+                    await asyncio.wait(self._handlers, timeout=self._leave_time())
                 await self._flush_after_loop()
             raise
 
@@ -290,14 +304,14 @@ class Cluster(Running):
             await self.flush(timeout=timeout)
         except Unanswered as error:
             if str(error) != self._undelivered:
-                _log.warning("The event loop has ended before all had arrived: %s", error)
+                logger().warning("The event loop has ended before all had arrived: %s", error)
             self._undelivered = str(error)
         if (time_left := deadline - time.monotonic()) > 0:
             self._flush_time = time_left
 
     def watch(self) -> Stream[list[Member]]:
-        """Return a stream of the members: first the current ones, then again after each change."""
-        return Stream(self._member.watch(), lambda records: [streams.members(records)])
+        """Return a stream of the members: first those after the join, then again after each change."""
+        return self._watch(self._member.watch(), lambda records: [streams.members(records)])
 
     def watch_store(self, prefix: str = "") -> Stream[StoreChange]:
         """Return a stream of the changes of all keys that start with `prefix`, on all members, including this one.
@@ -308,11 +322,14 @@ class Cluster(Running):
 
     def watch_state(self, channel: str) -> Stream[str | None]:
         """Return a stream of the values of a state channel, beginning with the current one; `None` for a removal."""
-        return Stream(self._member.watch_state(channel), lambda write: [_decode_state(write[1])])
+        return self._watch(self._member.watch_state(channel), lambda write: [_decode_state(write[1])])
 
     def watch_states(self, prefix: str = "") -> Stream[tuple[str, str | None]]:
         """Return a stream of names and values of the channels that start with `prefix`; `None` for a removal."""
-        return Stream(self._member.watch_states(prefix), lambda write: [(write[0], _decode_state(write[1]))])
+        return self._watch(self._member.watch_states(prefix), lambda write: [(write[0], _decode_state(write[1]))])
+
+    def _watch(self, source: _swim.Source, convert: Callable[[Any], Iterable[T]]) -> Stream[T]:
+        return Stream(streams.AfterJoin(self._member, source), convert)
 
     def lock(self, name: str, *, timeout: float | None = None) -> AbstractAsyncContextManager[Lease]:
         """Hold a lock for a block: `async with cluster.lock("job") as lease`. It needs `lock_voters` of `swim.member`.
@@ -345,11 +362,12 @@ class Cluster(Running):
             if problem := self._member.join_problem():
                 text = f"no key-values have arrived after {timeout} s: {problem}"
                 raise Expired.received(text, False, ()) from None
-            behind = [member.name for member in self.members() if self.store_status(member.name) == "behind"]
+            store = self._member.store()
+            behind = [member.name for member in self._known_members() if store.status(member.name) == "behind"]
             raise TimeoutError(f"the key-values of {behind} have not arrived after {timeout} s") from None
 
     async def joined(self, count: int | None = 2, *, timeout: float | None = None) -> list[Member]:
-        """Wait until the cluster has `count` members, including this one. Raises `TimeoutError`.
+        """Wait for the join, and until the cluster has `count` members, including this one. Raises `TimeoutError`.
 
         `joined(None)` waits only for the join. It returns at once for the first member of a cluster, which has no
         `join`, and raises `swim.Unanswered` if no seed responds within 4 s. The member continues to try. After a
@@ -357,13 +375,18 @@ class Cluster(Running):
         """
         try:
             async with asyncio.timeout(timeout):
-                if count is None:
+                # With a count, it goes on waiting after a failed join.
+                with nullcontext() if count is None else suppress(Unanswered, RuntimeError):
                     await self._member.joined()
-                return await self._wait_until(self.members, count or 0)
+                return await self._wait_until(self._members_after_join, count or 1)
         except TimeoutError:
-            state = "not joined" if count is None else f"{len(self.members())} of {count} members are in the cluster"
+            known = len(self._known_members())
+            state = "not joined" if count is None else f"{known} of {count} members are in the cluster"
             cause = f" ({problem})" if (problem := self._member.join_problem()) else ""
             raise TimeoutError(f"{state} after {timeout} s: {JOIN_ADVICE}{cause}") from None
+
+    def _members_after_join(self) -> list[Member]:
+        return [] if self.contact() == "joining" else self._known_members()
 
     async def flush(self, *, timeout: float = SENDING_MAX) -> None:
         """Wait until all messages, responses, broadcasts and writes that this member has sent so far have arrived.
@@ -387,7 +410,7 @@ class Cluster(Running):
         return await self._until(lambda: self._messages.reading(name), count, timeout, read, self._topic_advice())
 
     def _topic_advice(self) -> str:
-        names = [repr(member.name) for member in self.members()]
+        names = [repr(member.name) for member in self._known_members()]
         present = ", ".join([*names[:9], "…"] if len(names) > 9 else names)
         return f"check the name of the topic, and the members of the cluster: {present}"
 
@@ -396,6 +419,9 @@ class Cluster(Running):
     ) -> list[T]:
         try:
             async with asyncio.timeout(timeout):
+                if count < 1:  # only a read
+                    await self._member.joined()
+                    return self._read(find)
                 return await self._wait_until(find, count)
         except TimeoutError:
             raise TimeoutError(f"{len(find())} of {count} {what} after {timeout} s: {advice}") from None
@@ -421,14 +447,25 @@ class Cluster(Running):
         `within` sets one deadline for requests and messages instead, and defaults to `leave_within` of `member`. Its
         last second is for announcing the leave, which can take up to 3 s if no member confirms it.
 
-        If the waiting task is cancelled, the leave continues, but the exit of the program no longer waits for it.
+        If the waiting task is cancelled, the leave continues, and the exit of the program waits for it.
 
         Returns whether all that this member has sent has arrived; otherwise it logs a warning. A further call returns
-        the same, also after the block.
+        the same, also after the block. The end of the block raises `swim.Unanswered` in place of `False`, unless this
+        method has returned before.
         """
         if self._process != os.getpid():  # a forked process has no member
             return False
-        return await self._begin_leave(within).wait()
+        has_arrived = await asyncio.shield(self._begin_leave(within))
+        self._has_leave_returned = True
+        return has_arrived
+
+    def _check_leave(self, error: BaseException | None) -> None:
+        """Raise at the end of a block if the program would otherwise take a failed leave for a success."""
+        is_success = error is None or (isinstance(error, SystemExit) and not error.code)
+        if not is_success or self._has_leave_returned:
+            return
+        if problem := self._member.unexpected_end() or self._member.leave_warning():
+            raise Unanswered.received(problem, True, ())
 
     def _begin_leave(self, within: float | None = None) -> Leave:
         if self._leaving is None:
@@ -456,14 +493,14 @@ class Cluster(Running):
             warning = None if self._has_leave_warned else self._member.leave_warning()
             if warning and (self._undelivered is None or self._undelivered not in warning):
                 self._has_leave_warned = True
-                _log.warning("%s", warning)
+                logger().warning("%s", warning)
 
     def _deliver_at_exit(self) -> None:
-        """Flush, or complete a leave whose event loop has stopped, unless the program has given that up."""
+        """Flush, or complete a leave whose event loop has stopped, unless Ctrl-C has cancelled that."""
         self._member.detach_from_loop()
         if self._leaving is None:
             _swim.run(self._flush_after_loop())
-        elif not self._loop.is_running() and self._leaving.take_over():
+        elif not self._loop.is_running() and not (self._leaving.done() or self._leaving.cancelling()):
             _swim.run(self._leave_cluster(self._leave_within))
 
     def _leave_at_exit(self) -> None:
@@ -692,7 +729,8 @@ class Cluster(Running):
     async def send(self, topic: str | Topic[Q, Any], value: Q | None = None, *, to: Names) -> int:
         """Like `tell`, but waits for the join, and while a receiver has no room; see `subscribe`.
 
-        If the task is cancelled while it waits, no member gets the message.
+        If the task is cancelled while it waits, no member gets the message, unless it waits for one of several members
+        that is not known to subscribe.
         """
         topic, names = topic_of(topic), names_of(to)
         return await self._messages.send(topic.name, *self._encode(topic, value), names)

@@ -2,7 +2,6 @@
 
 import asyncio
 import inspect
-import logging
 import time
 from collections.abc import Awaitable, Callable, Coroutine
 from contextlib import aclosing, closing, suppress
@@ -15,6 +14,8 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from swim import _swim
 from swim._swim import OTHER_FORMAT, Source
 from swim.faults import Refused
+from swim.leaving import Handling
+from swim.log import logger
 from swim.streams import Unfit
 from swim.topics import Topic
 from swim.values import PACKED, clean, pack_bytes
@@ -24,7 +25,6 @@ if TYPE_CHECKING:
 
 Handler = Callable[[Any], Any]
 
-_log = logging.getLogger("swim")
 _CANCELLED = "the handler was cancelled"
 
 
@@ -84,6 +84,7 @@ async def serve(topic: Topic[Any, Any], requests: Source, handler: Handler, at_o
     working = dict[asyncio.Task[None], _swim.Request]()  # an event loop has only weak references to its tasks
 
     def on_done(task: asyncio.Task[None]) -> None:
+        cluster._handlers.discard(task)
         request = working.pop(task)
         if task.cancelled():  # perhaps before its first step
             request.refuse(_CANCELLED, [])
@@ -92,7 +93,9 @@ async def serve(topic: Topic[Any, Any], requests: Source, handler: Handler, at_o
         while (asked := await requests.next()) is not None:
             name, is_proven, trace, time_left, is_json, body, request = asked
             served = Request(Caller(name, is_proven), trace, time_left)
-            task = asyncio.create_task(_answer(topic, call, served, is_json, body, request, cluster, unfit))
+            task = Handling(_answer(topic, call, served, is_json, body, request, cluster, unfit))
+            task.grace = cluster._leave_time()
+            cluster._handlers.add(task)
             working[task] = request
             task.add_done_callback(on_done)
             request.cancels(task)
@@ -206,7 +209,7 @@ def _in_threads(handler: Handler, at_once: int) -> _Call:
             return answer
         with closing(answer) as answers:
             for each in answers:
-                asyncio.run_coroutine_threadsafe(send(each), loop).result()
+                _swim.run(send(each))  # not in a task, which the end of `asyncio.run` would cancel
         return _SENT
 
     def run(value: Any, send: _Send, returned: asyncio.Future[_Result]) -> None:
@@ -297,7 +300,7 @@ async def _answer(
         request.refuse(_CANCELLED, [])
         raise
     except BaseException as error:  # also `SystemExit`, which `argparse` raises for invalid arguments
-        _log.exception("The handler of %r failed.", topic.name)
+        logger().exception("The handler of %r failed.", topic.name)
         request.refuse(clean(f"{type(error).__name__}: {error}"), [])
 
 
@@ -309,4 +312,6 @@ def _warn_of_threads() -> None:
     global _warned
     if time.monotonic() - _warned > 60:
         _warned = time.monotonic()
-        _log.warning("Cannot start a thread, so other members receive the requests: increase the limit for processes.")
+        logger().warning(
+            "Cannot start a thread, so other members receive the requests: increase the limit for processes."
+        )

@@ -1,7 +1,6 @@
 """Streams of events, members, messages and responses."""
 
 import asyncio
-import logging
 from collections import deque
 from collections.abc import Awaitable, Callable, Iterable
 from contextlib import suppress
@@ -9,6 +8,8 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Generic, NamedTuple, Protocol, Self
 
 from swim import _swim
+from swim.faults import Unanswered
+from swim.log import logger
 from swim.values import decode_register
 
 if TYPE_CHECKING:
@@ -19,8 +20,6 @@ else:
     from typing import TypeVar
 
     T = TypeVar("T")
-
-_log = logging.getLogger("swim")
 
 
 class Source(Protocol):
@@ -69,6 +68,28 @@ class Stream(Generic[T]):
         return self._ready.popleft()
 
 
+class AfterJoin:
+    """A watch that begins when the join has ended, so that its first item is not one from before."""
+
+    def __init__(self, member: _swim.Member, source: Source) -> None:
+        """Wrap a watch of this member."""
+        self._joining: _swim.Member | None = member
+        self._source = source
+
+    async def next(self) -> Any:
+        """Return the next item. A watch outlasts a failed join, because the member goes on trying."""
+        if self._joining is not None and self._joining.contact() == "joining":
+            with suppress(Unanswered, RuntimeError):  # the latter if the member ends, which ends the source, too
+                await self._joining.joined()
+        self._joining = None
+        return await self._source.next()
+
+    def close(self) -> None:
+        """End it."""
+        self._joining = None
+        self._source.close()
+
+
 class Unfit:
     """Counts lost messages, and logs values that do not have the type of their topic, once for each sender."""
 
@@ -85,7 +106,7 @@ class Unfit:
         self.missed += 1
         if (sender, name) not in self._known and len(self._known) < self.MAX:
             self._known.add((sender, name))
-            _log.warning("%r sends values to %r that do not fit %r: %s", sender, name, topic, error)
+            logger().warning("%r sends values to %r that do not fit %r: %s", sender, name, topic, error)
 
 
 @dataclass
@@ -115,7 +136,7 @@ class Events:
         while (record := await self._events.next()) is not None:
             needs_operator, *event = record
             if needs_operator:
-                _log.warning("%s", event[1])
+                logger().warning("%s", event[1])
             if self._is_closed:
                 continue
             if self._kept.qsize() < self.MAX:
