@@ -498,6 +498,7 @@ fn a_failure_on_one_side_of_a_split_is_named() {
         assert_eq!(hosts.shown(4), ["failed n7", "cut-off n4"], "exit: {is_exit}");
         let found = hosts.check(4);
         assert_eq!(found.iter().map(|finding| &*finding.member).collect::<Vec<_>>(), ["n4", "n7"]);
+        assert!(found[0].text.contains("2 of 7 other members respond"), "{found:?}");
         assert_eq!(found[1].text.contains("its process has ended"), is_exit, "{found:?}");
     }
 }

@@ -193,7 +193,7 @@ test("the page shows the reason of a 503 as text, and no old data as current", a
   gateway.refusal = () => undefined;
   await current(page);
 
-  gateway.refusal = (path) => path === "/channels" && "joining";
+  gateway.refusal = (path) => path.startsWith("/channels") && "joining";
   await alice.command("state", "set", "mode", "second");
   const { title, channels } = await says(/^Incomplete: the state channels are unknown, because the response is 503 \(joining\)/);
   assert.deepEqual([title, channels], ["Incomplete · shop", ""]);

@@ -166,7 +166,7 @@ fn add_failures(troubles: &mut Vec<Trouble>, evidence: &Evidence, seen: &Observa
         return troubles.push(Trouble::new(TroubleKind::Zone, zone));
     }
     let names: BTreeSet<_> = seen.unconfirmed().map(|failure| failure.name.as_str()).collect();
-    let others = node.members().len() - 1 + names.len();
+    let others = node.members().len() - 1 + seen.failures.len();
     let mut cause = format!("{reached} of {others} other members respond");
     if !names.is_empty() {
         cause += &format!(" (missing: {})", abbreviate(names.into_iter()));
