@@ -128,10 +128,10 @@ impl Sync {
     }
 
     /// Handles the response of a seed in datagrams, which have no referrals. It can overtake the response on a stream, so a search
-    /// awaits that one.
+    /// awaits that one. It ends no search.
     pub(super) fn on_table_received_by_datagram(&mut self, cx: &mut Context, seed: &Addr) {
         let has_stream = awaited_attempts(cx).any(|(addr, _)| addr == seed);
-        if !has_stream || !self.awaits_table() {
+        if !self.awaits_table() || !has_stream && self.search.is_none() {
             self.complete_join(cx);
         } else if self.search.is_none() {
             self.search = Some(self.new_search(cx, Some(seed)));
@@ -260,8 +260,9 @@ impl Sync {
         if !self.awaits_table() {
             return Referrals::default();
         }
-        // A seed that has failed once is down, whatever its next attempt brings.
-        let open = awaited_attempts(cx).map(|(addr, _)| addr).filter(|addr| !self.join.has_failed(addr));
+        // A seed that has failed once is down, unless it has accepted the next attempt.
+        let is_down = |addr: &Addr| self.join.has_failed(addr) && !has_accepted(cx, addr);
+        let open = awaited_attempts(cx).map(|(addr, _)| addr).filter(|addr| !is_down(addr));
         let queued = self.search.iter().flat_map(|search| &search.queued);
         let mut addrs: Vec<_> = open.chain(queued).take(REFERRALS_MAX).cloned().collect();
         if self.search.is_none() {
@@ -296,6 +297,13 @@ impl Sync {
 /// Returns whether a stream is open to a saved peer that has responded to a datagram, and will send its table.
 pub(super) fn is_restoring(cx: &Context) -> bool {
     cx.exchanges.purposes().any(|purpose| matches!(purpose, Purpose::Restore))
+}
+
+fn has_accepted(cx: &Context, addr: &Addr) -> bool {
+    cx.exchanges.iter().any(|exchange| {
+        !matches!(exchange.phase, Phase::Connecting(_))
+            && matches!(exchange.phase.purpose(), Some(Purpose::Join { seed, .. }) if seed == addr)
+    })
 }
 
 /// Opens a stream for a join outside of the rounds. If there are too many streams, a later attempt follows.
