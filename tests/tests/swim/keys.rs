@@ -288,6 +288,8 @@ fn a_member_that_was_down_during_a_key_change_reports_the_key_as_the_cause() {
     let cluster = Cluster::new(true);
     let (mut alice, bob) = cluster.pair();
     cluster.done("keys install new.key");
+    // Only a watch tells alice that bob has exited, and that she is not cut off.
+    assert!(eventually(|| cluster.done("info").lines.iter().any(|line| line.contains("watches = 2"))));
     bob.crash();
     alice.wait_for_member("failed", "bob");
     cluster.done("keys use new.key");
