@@ -1,15 +1,20 @@
 //! Laws of the member table: a node believes only what members have announced, and nothing older than it knew.
 
-use swim_core::{Addr, Fact, Instant, Name, State};
+use swim_core::{Addr, Event, Fact, Instant, Name, State};
 
 use super::Map;
 use super::step::{Attacker, Input, NodeStep};
 use super::view::{Change, Row, Version};
 
 /// S1: the version that a node knows of a member never decreases, since only the member itself raises it (SWIM §4.2).
-pub(super) fn versions_never_decrease(change: &Change, _: &NodeStep<'_>) -> Result<(), String> {
+pub(super) fn versions_never_decrease(change: &Change, step: &NodeStep<'_>) -> Result<(), String> {
+    // After a long sleep, one input can make a node forget a member, and introduce it again.
+    let is_forgotten =
+        |event: &Event| matches!(&event.fact, Fact::Forgotten { member } if *member == change.subject);
     match (&change.before, &change.after) {
-        (Some(before), Some(after)) if after.version < before.version => {
+        (Some(before), Some(after))
+            if after.version < before.version && !step.events.iter().any(is_forgotten) =>
+        {
             Err(format!("knew {} at {}, now at {}", change.subject, before.version, after.version))
         }
         _ => Ok(()),

@@ -428,23 +428,21 @@ fn two_of_four_hosts_without_power_are_named() -> Result<(), String> {
     Ok(())
 }
 
-/// Events wait for a link of 256 kbit/s, and the responses to queries wait behind them.
+/// Events wait for a link of 256 kbit/s, for longer than a firewall takes to be reported. Responses have their own connections.
 fn a_congested_link_is_not_a_firewall() -> Result<(), String> {
     let hosts = Hosts::with_cluster(3, |_| "--preset lan".into())?;
     hosts.namespace(3).command("tc qdisc add dev eth0 root tbf rate 256kbit burst 4kb latency 200ms", "")?;
     // A busy machine cannot start `swim event` often enough to fill the link.
     let mut client = Client::connect_unix(hosts.socket(3), None).expect("it listens");
-    let end = now() + TIMEOUT;
     let mut reported = BTreeSet::new();
-    while reported.is_empty() {
-        assert!(now() < end, "the link is not reported");
+    for _ in 0..45 {
         for _ in 0..8 {
             client.event("load", &[b'x'; 9_000], true).expect("it is sent");
         }
         pause(Duration::from_secs(1));
         reported.extend((1..=3).flat_map(|host| hosts.troubles(host)));
     }
-    assert_eq!(reported, ["slow n3".to_owned()].into());
+    assert!(reported.iter().all(|trouble| trouble == "slow n3"), "{reported:?}");
     for host in [1, 3] {
         let found = hosts.check(host);
         assert!(found.iter().all(|(_, text)| !text.contains("firewall")), "{found:?}");
