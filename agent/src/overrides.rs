@@ -145,7 +145,13 @@ impl KeyRecord {
     fn apply(&mut self, mut keyring: Keyring) -> Keyring {
         let configured = fingerprints(&keyring);
         let is_unchanged = self.settings == configured;
-        let has_dropped_a_key = self.settings.iter().any(|key| !configured.contains(key));
+        // The record of an earlier release has a key without a suite under this one.
+        let as_hmac: Vec<_> = keyring
+            .keys()
+            .map(|key| key.with_suite(swim_core::Suite::HmacSha256).fingerprint().to_string())
+            .collect();
+        let has_dropped_a_key =
+            self.settings.iter().any(|key| !configured.contains(key) && !as_hmac.contains(key));
         self.settings = configured;
         let changes = self.changes.clone().filter(|_| !self.settings.is_empty());
         let Some(changes) = changes else { return keyring };

@@ -70,11 +70,12 @@ impl Provenance {
         (!is_own).then_some(Foreign::Name)
     }
 
-    /// Whether none of the keys is an earlier one, and the node also has other seeds or another host.
+    /// Whether none of the keys is an earlier one, and the node also has other seeds. Its host counts only without seeds, because a
+    /// pod gets another address at each start.
     pub(crate) fn is_of_other_cluster(&self, earlier: &Self, ring: &[String]) -> bool {
         let shares_a_key = self.keys.iter().any(|key| earlier.keys.contains(key) || ring.contains(key));
         let has_other_keys = !shares_a_key && self.keys != earlier.keys;
-        has_other_keys && (self.seeds != earlier.seeds || self.host != earlier.host)
+        has_other_keys && (self.seeds != earlier.seeds || self.seeds.is_empty() && self.host != earlier.host)
     }
 
     /// Returns `None` for the state of a release that wrote no such file, and if the file is damaged.
@@ -143,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn a_state_is_foreign_only_under_another_name_or_with_other_keys_in_another_place() {
+    fn a_state_is_foreign_only_under_another_name_or_with_other_keys_and_seeds() {
         let folder = tempfile::tempdir().expect("a folder");
         let state = folder.path().join("state");
         assert_eq!(provenance("db-1", &["new"], "prod", "b").judge(&state, &[]), None, "nothing is saved");
@@ -154,7 +155,7 @@ mod tests {
             ("db-1", &["installed"], "prod", "b", None),
             ("db-1", &["new"], "staging", "a", None),
             ("db-1", &["new"], "prod", "a", Some(Foreign::Cluster)),
-            ("db-1", &["new"], "staging", "b", Some(Foreign::Cluster)),
+            ("db-1", &["new"], "staging", "b", None),
             ("db-1", &[], "prod", "a", Some(Foreign::Cluster)),
             ("db-2", &["old"], "staging", "b", Some(Foreign::Name)),
         ] {

@@ -16,7 +16,7 @@ spec:
       annotations: { prometheus.io/scrape: "true", prometheus.io/port: "7980" }
     spec:
       enableServiceLinks: false
-      terminationGracePeriodSeconds: 15
+      terminationGracePeriodSeconds: 30
       # As the profile "restricted" demands. On OpenShift, leave out the three numbers: it assigns others.
       securityContext:
         runAsNonRoot: true

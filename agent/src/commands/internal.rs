@@ -38,8 +38,8 @@ pub(super) fn require(node: &mut Connection, subject: Subject) -> Result<(), Pro
     };
     match node.query(query) {
         Ok(_) => responses(node)?.finish(),
-        // An agent of Serf cannot tell.
-        Err(Error::Refused(refusal)) if refusal.text.starts_with(UNSUPPORTED) => Ok(()),
+        // A node that does not know the query, such as an agent of Serf, cannot tell. A doubt comes as a response.
+        Err(Error::Refused(_)) => Ok(()),
         Err(error) => Err(failed(error)),
     }
 }

@@ -20,7 +20,9 @@ use zeroize::Zeroizing;
 use crate::config::file::{self, read_text};
 use crate::config::settings::{Section, Setting, Settings, Shape, variable};
 use crate::config::table::{all_settings, find, suggest_setting};
-use crate::config::value::{check_pair, has_variable, refusal, script, split_values, without_quotes};
+use crate::config::value::{
+    check_pair, has_variable, has_variable_in_tag, refusal, script, split_values, without_quotes,
+};
 use crate::credentials::looks_like_key;
 use crate::endpoint::{Endpoint, Host, PORT, is_unix};
 use crate::files::{cannot_read, decode, unquoted, warn_if_readable};
@@ -243,6 +245,7 @@ fn check_variables(setting: &Setting, values: &[&str], origin: &Origin) -> Resul
     let is_command =
         matches!(setting.shape, Shape::Rules | Shape::Services) || setting.key == "discover_command";
     let is_secret = !setting.is_option;
+    let has_variable = if setting.key == "set" { has_variable_in_tag } else { has_variable };
     let Some(text) = values
         .iter()
         .find(|text| has_variable(text) && !is_command && !is_secret && !Path::new(text).exists())
@@ -304,7 +307,7 @@ fn reject_typos() -> Result<(), Problem> {
             ["tcp://", "udp://"].iter().any(|scheme| value.as_encoded_bytes().starts_with(scheme.as_bytes()));
         let is_kubernetes =
             is_link || word == "PORT" || word.starts_with("PORT_") || word.starts_with("SERVICE_");
-        if is_known(word) || is_known(whole) || is_kubernetes {
+        if is_known(word) || is_known(whole) || is_kubernetes || value.is_empty() {
             continue;
         }
         if let Some(setting) = suggest_setting(word) {
@@ -501,7 +504,8 @@ mod tests {
             ("name", "a$"),
             ("name", "50%"),
             ("name", "a$(touch b)"),
-            ("name", "a$(touch b)"),
+            ("set", "class=Outer$Inner"),
+            ("set", "rule=Host({{ .Name }})"),
             ("bind", "[fe80::1%eth0]:1"),
             ("on", "user:a=./a $SERF_EVENT"),
             ("state", "./a$1"),

@@ -207,6 +207,12 @@ pub(crate) fn has_variable(text: &str) -> bool {
     Regex::new(VARIABLE).is_ok_and(|variable| variable.is_match(text))
 }
 
+/// Whether a tag `KEY=VALUE` has a variable. Other text with such signs is a usual value, such as the name of a class or a hash.
+pub(crate) fn has_variable_in_tag(text: &str) -> bool {
+    const VARIABLE: &str = r"\$\{\w+\}|=(\$[A-Za-z_]\w*|\$\(\w+\)|\{\{[^{}]*\}\})$";
+    Regex::new(VARIABLE).is_ok_and(|variable| variable.is_match(text))
+}
+
 /// Parses a duration with a unit.
 pub(crate) fn time(text: &str) -> Result<Duration, String> {
     parse_duration(text)

@@ -58,7 +58,7 @@ impl Hosts {
         let join: String = (0..HOSTS).map(|host| format!(" --join {}:7946", address(host))).collect();
         let arguments = format!(
             "{ARGUMENT} run --name n{host} --plain --json --bind 0.0.0.0:7946 --advertise {addr}:7946 {RPC} {PATIENT} \
-             --rpc-auth-file none --state off --preset local \
+             --rpc-auth-file none --preset local \
              --state {}{join}",
             state.display()
         );
