@@ -196,22 +196,7 @@ fn stable_address(ip: Ipv6Addr) -> Option<Ipv6Addr> {
 
 /// Returns the IPv6 addresses with their flags.
 fn ipv6_flags() -> Vec<(Ipv6Addr, u128)> {
-    ipv6_column(4)
-}
-
-/// Returns the index of the interface that has an IPv6 address.
-pub(crate) fn interface_index(ip: IpAddr) -> Option<u32> {
-    ipv6_column(1).into_iter().find(|(own, _)| *own == ip)?.1.try_into().ok()
-}
-
-/// Returns the IPv6 addresses with one of their numbers. Only Linux has this file, and only Linux reports them without `unsafe`.
-fn ipv6_column(column: usize) -> Vec<(Ipv6Addr, u128)> {
-    let text = fs::read_to_string("/proc/thread-self/net/if_inet6").unwrap_or_default();
-    let listed = text.lines().filter_map(|line| {
-        let mut fields = line.split_whitespace().map(|field| u128::from_str_radix(field, 16).ok());
-        Some((fields.next()??.into(), fields.nth(column - 1)??))
-    });
-    listed.collect()
+    source::ipv6_column(4)
 }
 
 /// Returns `0.0.0.0` if `[::]` cannot be bound because the system has no IPv6.

@@ -6,14 +6,13 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::time::Duration;
 
 use quinn_udp::{Transmit, UdpSocketState};
 use socket2::Socket;
 use swim_core::Instant;
 
-use crate::routes::interface_index;
 use crate::selector::device_of;
 
 /// Time for which the routes are assumed to stay the same.
@@ -102,11 +101,26 @@ pub(crate) fn chosen_for(bound: IpAddr, to: IpAddr) -> io::Result<IpAddr> {
 }
 
 fn unspecified(like: IpAddr) -> IpAddr {
-    if like.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { std::net::Ipv6Addr::UNSPECIFIED.into() }
+    if like.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() }
 }
 
 fn siblings(ip: IpAddr) -> Vec<IpAddr> {
     let all = if_addrs::get_if_addrs().unwrap_or_default();
     let own = all.iter().find(|it| it.ip() == ip).map(|it| device_of(&it.name));
     all.iter().filter(|it| Some(device_of(&it.name)) == own).map(if_addrs::Interface::ip).collect()
+}
+
+/// Returns the index of the interface that has an IPv6 address.
+fn interface_index(ip: IpAddr) -> Option<u32> {
+    ipv6_column(1).into_iter().find(|(own, _)| *own == ip)?.1.try_into().ok()
+}
+
+/// Returns the IPv6 addresses with one of their numbers. Only Linux has this file, and only Linux reports them without `unsafe`.
+pub(crate) fn ipv6_column(column: usize) -> Vec<(Ipv6Addr, u128)> {
+    let text = std::fs::read_to_string("/proc/thread-self/net/if_inet6").unwrap_or_default();
+    let listed = text.lines().filter_map(|line| {
+        let mut fields = line.split_whitespace().map(|field| u128::from_str_radix(field, 16).ok());
+        Some((fields.next()??.into(), fields.nth(column - 1)??))
+    });
+    listed.collect()
 }

@@ -56,6 +56,8 @@ impl Agent {
             }
             Request::Event(event) => {
                 reject_internal("Events", &event.name)?;
+                // A first member that still listens would only queue the event. The check has the reason for a failure.
+                let _ = self.handle.joined().await;
                 require(&self.handle, &self.peers, Subject::Members).await?;
                 self.messages.send(&event.name, &event.payload, event.coalesce).await.map(|()| Reply::Done)
             }

@@ -115,7 +115,7 @@ impl Session {
     /// Returns `None` before the first packet.
     pub(super) fn arrived(&self) -> Option<Arrived> {
         let packets = self.inbound(Lane::Bulk).next();
-        Some(Arrived { run: self.peer()?.run, counter: self.own.counter, packets }).filter(|_| packets > 0)
+        (packets > 0).then_some(Arrived { run: self.peer()?.run, counter: self.own.counter, packets })
     }
 
     /// Judges the end of a peer in this epoch. `is_linked` is set if the present peer has an open link.

@@ -164,7 +164,7 @@ fn write_field(field: u8, input: &mut Input<'_>, depth: usize, out: &mut Vec<u8>
         b'w' => out.extend(number(input).to_be_bytes()),
         // An intent, a cause of a loss, and a register or a lane. The last value of each does not exist.
         b'i' => out.push(input.byte() % 4),
-        b'u' => out.push(input.byte() % 12),
+        b'u' => out.push(input.byte() % 13),
         b'g' => out.push(input.byte() % 9),
         // The terms of late binding, and a trace context.
         b'l' => write_option("nn", input, out),

@@ -84,6 +84,8 @@ fn replayed(is_serf: bool) -> [Vec<String>; 2] {
     ] {
         alice.event(name, payload.as_bytes(), coalesce).expect("it is sent");
     }
+    // A member judges by the age of an event whether it is earlier, and a busy machine delays the messages with that age.
+    std::thread::park_timeout(std::time::Duration::from_secs(1));
     // Serf coalesces events that it still gossips, and not those that it replays. It gossips only if it has a peer.
     let _peer = is_serf.then(|| {
         let (peer, peer_rpc) = start(is_serf, "dave", [&free_addr().to_string(), ""], &[]);
