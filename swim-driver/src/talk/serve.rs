@@ -208,7 +208,7 @@ impl<Q, A, F: Format<Q> + Format<A>> Requests<Q, A, F> {
                     return Poll::Ready(Some(Incoming { value, pending }));
                 }
                 Some((Err(error), request)) => {
-                    shared.answer(request.id(), RawResponse::Error(CallError::unhandled(error)))
+                    shared.answer(request.id(), RawResponse::Error(CallError::unhandled(error)));
                 }
                 None => {}
             }

@@ -115,7 +115,7 @@ async fn main(Cell { subject, binding, .. }: Cell) {
                 expect("return").await;
                 exit(0)
             });
-            pending().await
+            pending::<()>().await;
         }
         ("aborted", _) => {
             member.join().await;
