@@ -227,19 +227,27 @@ async def test_a_flush_that_ctrl_c_has_interrupted_does_not_start_again_at_exit(
     assert output.startswith('left before all had arrived: "alice" has not confirmed 1 message')
 
 
-def test_a_member_without_a_block_stays_usable_after_its_event_loop_and_exits_silently_without_its_seed(run_python):
-    program = """
+LATE_TAG = """
 import asyncio, swim, sys
 
 async def main():
     return await swim.member("tests", "bob", key=None, bind="127.0.0.1:0", join=sys.argv[1])
 
 bob = asyncio.run(main())
-bob["role"] = "late"
-print(bob["role"])
+{write}
+print("done", flush=True)
 """
+
+
+def test_a_member_without_a_block_exits_silently_without_its_seed(run_python):
     with silent_seed() as seed:
-        assert run_python(program, seed) == "late\n"
+        assert run_python(LATE_TAG.format(write=""), seed) == "done\n"
+
+
+def test_a_member_without_a_block_stays_usable_after_its_event_loop_and_waits_for_its_seed_with_a_tag(run_python):
+    with silent_seed() as seed:
+        output = run_python(LATE_TAG.format(write='bob["role"] = "late"\nassert bob["role"] == "late"'), seed)
+    assert output.startswith("done\nleft before any member had its last tags: cannot join through"), output
 
 
 JOINS = f"{MAIN} await bob.reading('data')\n"

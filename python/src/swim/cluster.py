@@ -508,6 +508,10 @@ class Cluster(Running):
         if self._is_blocking:
             asyncio.run_coroutine_threadsafe(self.leave(), self._loop).result()
         elif not self._loop.is_running():  # the tasks of a daemon thread may still use the member
+            if self._flush_time is not None and self._undelivered is None and self._member.contact() == "joining":
+                # The flush has found nothing to wait for, but a tag may have to wait for the join.
+                _swim.run(self._leave_cluster(self._flush_time))
+                return
             with suppress(TimeoutError):
                 _swim.run(self._leave_cluster(0), NOTICE_MAX)
 
